@@ -135,7 +135,7 @@ fn hostile_plan(text: &str) -> Plan {
         vec![Refusal { address, rule: Rule::Refused, reason, help, consents, fixes: Vec::new() }];
     let (object, field, manager) = (key(text), owned(), owned());
     plan.conflicts = vec![FieldConflict { object, field, manager, is_forced: false }];
-    plan.notes = vec![owned()];
+    plan.notes = vec![owned().into()];
     plan.inventory.items =
         BTreeMap::from([(key(text), InventoryItem { uid: owned(), ..InventoryItem::default() })]);
     plan.selection = Some(PlanSelection {

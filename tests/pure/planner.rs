@@ -317,7 +317,9 @@ fn assert_settled(world: &dyn World, stack: &Stack) {
     let shown = render::plan::plan(&again, render::plan::Style::default());
     // Every plan has these warnings for an exposed or restored cluster without `credentials`, and for co-located replicas without `spread`.
     let standing = ["the vendor's default password", "To keep replicas apart, set `spread"];
-    let mut notes =
-        again.notes.iter().filter(|it| !standing.iter().any(|words| it.contains(words)));
+    let mut notes = again
+        .note_lines()
+        .into_iter()
+        .filter(|it| !standing.iter().any(|words| it.contains(words)));
     assert!(again.is_empty() && again.changes.is_empty() && notes.next().is_none(), "{shown}");
 }

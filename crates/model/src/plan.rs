@@ -14,6 +14,7 @@ pub mod identity;
 pub mod fix;
 pub mod follow_up;
 pub mod impact;
+pub mod note;
 pub mod operation;
 pub mod policy;
 pub mod redact;
@@ -113,7 +114,7 @@ pub struct Plan {
     /// The effect of membership changes on each cluster's region replicas.
     #[serde(rename = "outlooks", default)]
     pub impacts: Vec<RegionImpact>,
-    pub notes: Vec<String>,
+    pub notes: Vec<note::Note>,
     /// Set if this plan is only the first stage of the change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub follow_up: Option<FollowUp>,
@@ -320,7 +321,8 @@ impl Plan {
     pub fn with_invocation(mut self, invocation: Invocation) -> Self {
         let refusals =
             self.refusals.iter_mut().flat_map(|refusal| [&mut refusal.reason, &mut refusal.help]);
-        for text in self.notes.iter_mut().chain(refusals).chain(&mut self.conclusions) {
+        let notes = self.notes.iter_mut().map(|note| &mut note.text);
+        for text in notes.chain(refusals).chain(&mut self.conclusions) {
             *text = invocation.expand_commands(text);
         }
         Self { called: invocation, ..self }

@@ -129,7 +129,12 @@ fn plan_namespace(input: &PlanInput<'_>, request: &Plan) -> Option<Plan> {
     let namespace = ObjectKey::cluster_scoped(Kind::Namespace, &input.stack.namespace);
     let selection = Selection { targets: vec![Address::Object(namespace)], ..Selection::default() };
     let plan = plan_request(input, &PlanScope::new(input, &selection));
-    Some(Plan { selection: None, follow_up: Some(FollowUp::default()), notes: vec![note], ..plan })
+    Some(Plan {
+        selection: None,
+        follow_up: Some(FollowUp::default()),
+        notes: vec![note.into()],
+        ..plan
+    })
 }
 
 /// Plans the recovery of the selected clusters. `inventory` is the state that the other steps of

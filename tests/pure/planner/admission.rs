@@ -218,8 +218,8 @@ fn forbidden_dry_run_only_warns() {
     let plan =
         plan(&AdmissionWorld::over(&world, Preview::Unchecked(why.to_owned())), &stack(STACK));
     assert_eq!(plan.refusals, []);
-    let reported = plan.notes.iter().filter(|note| note.contains(why));
-    assert_eq!(reported.count(), 1, "{:#?}", plan.notes);
+    let reported = plan.notes.iter().filter(|note| note.text.contains(why));
+    assert_eq!(reported.count(), 1, "{:#?}", plan.note_lines());
 }
 
 #[test]
@@ -230,13 +230,18 @@ fn admission_warning_is_not_duplicated() {
     let admission =
         AdmissionWorld { warning: Some(warning), ..AdmissionWorld::over(&world, admitted) };
     let reported = plan(&admission, &stack(STACK));
-    let notes: Vec<&String> = reported.notes.iter().filter(|it| it.contains(warning)).collect();
+    let notes: Vec<String> =
+        reported.note_lines().into_iter().filter(|it| it.contains(warning)).collect();
     assert!(matches!(notes.as_slice(), [one] if one.contains(" other objects: ")), "{notes:#?}");
     let why = "violates PodSecurity \"restricted:latest\": runAsNonRoot != true";
     let admission =
         AdmissionWorld { warning: Some(warning), ..AdmissionWorld::refusing(&world, why) };
     let refused = plan(&admission, &stack(STACK));
-    assert!(!refused.notes.iter().any(|it| it.contains(warning)), "{:#?}", refused.notes);
+    assert!(
+        !refused.note_lines().iter().any(|it| it.contains(warning)),
+        "{:#?}",
+        refused.note_lines()
+    );
 }
 
 /// The quota fits one cluster, and the plan deletes the old cluster.
@@ -249,7 +254,11 @@ fn plan_that_frees_quota_is_allowed() {
     let admission = AdmissionWorld::refusing(&world, why);
     let moved = plan_for(&admission, &other, PlanPurpose::Apply, &["cluster.history".to_owned()]);
     assert_eq!(refusals(&moved), []);
-    assert!(moved.notes.iter().any(|note| note.contains("exceeded quota")), "{:#?}", moved.notes);
+    assert!(
+        moved.note_lines().iter().any(|note| note.contains("exceeded quota")),
+        "{:#?}",
+        moved.note_lines()
+    );
 }
 
 /// The API server stores the service account under two field names, so a reset must name `default` explicitly.

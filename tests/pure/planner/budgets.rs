@@ -13,7 +13,7 @@ fn notes(selector: Value) -> Vec<String> {
     apply_all(&world, &stack);
     let spec = json!({ "maxUnavailable": 1, "selector": selector });
     create(&world, within(Kind::PodDisruptionBudget, "everything"), json!({ "spec": spec }));
-    let notes = plan(&world, &stack).notes.into_iter();
+    let notes = plan(&world, &stack).note_lines().into_iter();
     notes.filter(|note| note.contains("PodDisruptionBudget")).collect()
 }
 

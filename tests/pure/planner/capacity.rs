@@ -12,7 +12,7 @@ fn oversized_member_is_reported() {
         let plan = plan(&sandbox(), &stack(text));
         assert_eq!(plan.refusals, []);
         let notes = plan
-            .notes
+            .note_lines()
             .into_iter()
             .filter(|note| note.starts_with("No Kubernetes node is large enough"));
         notes.collect::<Vec<String>>()
@@ -51,7 +51,7 @@ fn only_selected_nodes_count() {
         let text =
             STACK.replacen("cpu = \"2\"", "cpu = \"20\"", 1).replacen(pool, &with_selector, 1);
         plan(&world, &stack(&text))
-            .notes
+            .note_lines()
             .iter()
             .any(|it| it.starts_with("No Kubernetes node is large enough"))
     };
@@ -64,13 +64,21 @@ fn only_selected_nodes_count() {
 fn no_warning_without_nodes() {
     let (world, stack) = (sandbox(), stack(&STACK.replacen("cpu = \"2\"", "cpu = \"900\"", 1)));
     assert_eq!(
-        plan(&world, &stack).notes.iter().filter(|it| it.contains("is large enough")).count(),
+        plan(&world, &stack)
+            .note_lines()
+            .iter()
+            .filter(|it| it.contains("is large enough"))
+            .count(),
         1
     );
     let nodes = world.snapshot().keys_of(Kind::Node);
     world.modify_cluster(|cluster| nodes.iter().for_each(|node| cluster.delete(node)));
     assert_eq!(
-        plan(&world, &stack).notes.iter().filter(|it| it.contains("is large enough")).count(),
+        plan(&world, &stack)
+            .note_lines()
+            .iter()
+            .filter(|it| it.contains("is large enough"))
+            .count(),
         0
     );
 }

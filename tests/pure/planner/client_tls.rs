@@ -61,7 +61,7 @@ fn restarts(plan: &Plan, risk: Risk) -> Vec<&str> {
 const DATA_NODES: [&str; 3] = ["db-data-0", "db-data-1", "db-data-2"];
 
 fn has_note(plan: &Plan, text: &str) -> bool {
-    plan.notes.iter().any(|note| note.contains(text))
+    plan.note_lines().iter().any(|note| note.contains(text))
 }
 
 #[test]
@@ -70,11 +70,15 @@ fn switching_tls_restarts_only_data_nodes_and_deletes_the_secret_last() {
     let secure = stack(&text("iotdb", GENERATE));
     let on = apply_all(&world, &secure);
     assert_eq!(restarts(&on, Risk::Restarts), DATA_NODES);
-    assert!(has_note(&on, "rejects clients without TLS on its client port"), "{:#?}", on.notes);
+    assert!(
+        has_note(&on, "rejects clients without TLS on its client port"),
+        "{:#?}",
+        on.note_lines()
+    );
     assert_settled(&world, &secure);
     let off = apply_all(&world, &plain);
     assert_eq!(restarts(&off, Risk::Restarts), DATA_NODES);
-    assert!(has_note(&off, "disables TLS"), "{:#?}", off.notes);
+    assert!(has_note(&off, "disables TLS"), "{:#?}", off.note_lines());
     assert!(world.snapshot().get(&secret("db-certificates")).is_some());
     assert_eq!(apply_all(&world, &plain).steps.len(), 1);
     assert!(world.snapshot().get(&secret("db-certificates")).is_none());

@@ -39,7 +39,7 @@ fn deleted_claim_of_running_member_is_reported() {
         "{advice:?}"
     );
     assert_eq!(advice.command, "tsinfra plan a.toml --sandbox");
-    let notes = plan(&world, &stack).notes;
+    let notes = plan(&world, &stack).note_lines();
     assert!(notes.iter().any(|note| note.contains("Do not restart history-data-1")), "{notes:?}");
 }
 
@@ -111,7 +111,7 @@ fn deleted_volume_of_running_member_is_reported() {
         advice.why.contains(&format!("PersistentVolume {name} is being deleted")),
         "{advice:?}"
     );
-    let notes = plan(&world, &stack).notes;
+    let notes = plan(&world, &stack).note_lines();
     let warning = format!("{name}, the volume of history-data-1, is being deleted");
     assert!(notes.iter().any(|note| note.contains(&warning)), "{notes:?}");
 }

@@ -83,14 +83,18 @@ fn rebound_cluster_has_its_identity() {
         assert_eq!(refused.refusals[0].consents, std::slice::from_ref(&rebind));
         let world = MonitoredWorld::new(world, &stack);
         let rebinding = apply_with(&world, &stack, &[&rebind]);
-        assert!(rebinding.notes.iter().all(|note| !note.contains("has no effect")));
+        assert!(rebinding.note_lines().iter().all(|note| !note.contains("has no effect")));
         let started = with(&world, &stack, &[&rebind]);
         // Asynchronous replication can stall after a full restart. The next plan clears the stall.
         if !run(&world, &started).is_complete(&started) {
             apply_all(&world, &stack);
         }
         assert!(started.steps.values().all(|it| !it.title.starts_with("bootstrap")), "{name}");
-        assert!(started.notes.iter().all(|it| !it.contains("no effect")), "{:?}", started.notes);
+        assert!(
+            started.note_lines().iter().all(|it| !it.contains("no effect")),
+            "{:?}",
+            started.note_lines()
+        );
         assert_safe(&world);
         assert_eq!((bindings(&world.sandbox), identity(&world.sandbox, &stack)), before);
         assert!(plan(&world, &stack).is_empty(), "{name}");
@@ -167,7 +171,9 @@ fn last_released_volume_is_rebound() {
     let before = bindings(&world);
     delete_namespace(&world);
     let rebinding = apply_with(&world, &csi(4), &[REBIND]);
-    assert!(rebinding.notes.iter().any(|it| it.contains("stay released") && it.contains(&stale)));
+    assert!(
+        rebinding.note_lines().iter().any(|it| it.contains("stay released") && it.contains(&stale))
+    );
     assert_eq!(bindings(&world), before);
 }
 
@@ -224,16 +230,17 @@ fn stack_must_match_the_volumes() {
 fn lost_secrets_and_names_are_reported() {
     let world = running(&stack(KAIWUDB));
     delete_namespace(&world);
-    let notes = with(&world, &stack(KAIWUDB), &["cluster.power.rebind"]).notes;
+    let notes = with(&world, &stack(KAIWUDB), &["cluster.power.rebind"]).note_lines();
     assert!(notes.iter().any(|it| it.contains("new `ca.crt`")), "{notes:?}");
-    let notes = plan(&world, &stack(&KAIWUDB.replace("cluster.power", "cluster.grid"))).notes;
+    let notes =
+        plan(&world, &stack(&KAIWUDB.replace("cluster.power", "cluster.grid"))).note_lines();
     assert!(notes.iter().any(|it| it.contains("renamed cluster")), "{notes:?}");
     let world = running(&csi(3));
     delete_namespace(&world);
     let mut stack = csi(3);
     let text = CSI.replace("engine ", "credentials = { secret = \"root\" }\nengine ");
     stack.clusters = super::stack(&text).clusters;
-    let notes = with(&world, &stack, &[REBIND]).notes;
+    let notes = with(&world, &stack, &[REBIND]).note_lines();
     assert!(notes.iter().any(|it| it.contains("keeps its old password")), "{notes:?}");
 }
 

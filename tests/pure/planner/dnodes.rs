@@ -177,7 +177,7 @@ fn mnode_removal_waits_for_down_member() {
     let held = plan(&world, &two);
     let votes = |id: &StepId| id.0.contains("/mnode/") || id.0.contains("/lead/");
     assert!(!held.steps.keys().any(votes), "{:#?}", held.steps.keys());
-    assert!(held.notes.iter().any(|note| note.contains("power-data-2 is down")));
+    assert!(held.note_lines().iter().any(|note| note.contains("power-data-2 is down")));
     // Once all members have recovered, the change succeeds without losing a member.
     apply_all(&world, &stack(STACK));
     apply_all(&world, &two);
@@ -211,7 +211,10 @@ fn shorter_retention_counts_as_deletion() {
     let both = [consents[0].clone(), "cluster.power.database.metering".to_owned()];
     let consented = plan_for(&world, &newer, PlanPurpose::Apply, &both);
     assert_eq!(consented.refusals, vec![]);
-    assert!(!consented.notes.iter().any(|note| note.contains("has no effect")), "{consented:#?}");
+    assert!(
+        !consented.note_lines().iter().any(|note| note.contains("has no effect")),
+        "{consented:#?}"
+    );
 }
 
 /// Every dnode runs taosAdapter, so tsinfra can also query dnodes that serve no clients.

@@ -110,7 +110,7 @@ fn new_cluster_warns_about_retained_data() {
     destroy_all(&sandbox, &stack(&first));
     let renamed = first.replace("cluster.history", "cluster.archive");
     let suggests_move = |text: &str| {
-        let notes = plan(&sandbox, &stack(text)).notes;
+        let notes = plan(&sandbox, &stack(text)).note_lines();
         notes.iter().any(|note| note.contains("from cluster.history to cluster.archive"))
     };
     assert!(suggests_move(&renamed));
@@ -149,7 +149,7 @@ fn replica_reduction_and_database_rename_are_reported() {
     apply_all(&sandbox, &stack(&first));
     let consents = ["cluster.power.database.meters.replicas".to_owned()];
     let notes = |text: &str| {
-        plan_for(&sandbox, &stack(text), PlanPurpose::Apply, &consents).notes.join("\n")
+        plan_for(&sandbox, &stack(text), PlanPurpose::Apply, &consents).note_lines().join("\n")
     };
     let fewer = notes(&first.replace("replica = 3", "replica = 1"));
     assert!(fewer.contains("`meters` from 3 replicas to 1."), "{fewer}");
@@ -182,7 +182,7 @@ fn changed_stack_name_or_namespace_is_refused() {
 fn destroy_explains_how_to_keep_marked_volumes() {
     let (world, mixed) = (sandbox(), stack(&text("retain", "delete")));
     apply_all(&world, &mixed);
-    let notes = || destroy_plan(&world, &mixed).notes.join("\n");
+    let notes = || destroy_plan(&world, &mixed).note_lines().join("\n");
     assert!(notes().contains("persistentVolumeReclaimPolicy: Retain"), "{}", notes());
     run_until(&world, &destroy_plan(&world, &mixed), |event| event.step.0.starts_with("delete/"));
     apply_all(&world, &mixed);

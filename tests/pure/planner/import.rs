@@ -106,7 +106,7 @@ fn imported_clusters_live_an_ordinary_life() {
             &[Kind::Pod, Kind::PersistentVolumeClaim, Kind::Service],
         );
         assert!(
-            plan(&world, &declared).notes.iter().any(|it| it.contains("tsinfra restart")),
+            plan(&world, &declared).note_lines().iter().any(|it| it.contains("tsinfra restart")),
             "{name}"
         );
 
@@ -126,7 +126,7 @@ fn imported_clusters_live_an_ordinary_life() {
         );
         assert!(run(&world, &restart).is_complete(&restart), "{name}");
         assert!(
-            !plan(&world, &declared).notes.iter().any(|it| it.contains("tsinfra restart")),
+            !plan(&world, &declared).note_lines().iter().any(|it| it.contains("tsinfra restart")),
             "{name}"
         );
 

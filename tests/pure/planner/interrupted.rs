@@ -30,13 +30,13 @@ pub(super) fn converge(world: &MonitoredWorld, stack: &Stack, purpose: PlanPurpo
         assert!(outcome.is_complete(&next), "{outcome:#?}");
     }
     for _ in 0..ROUNDS_MAX {
-        if plan_for(world, stack, purpose, &[]).notes.is_empty() {
+        if plan_for(world, stack, purpose, &[]).note_lines().is_empty() {
             break;
         }
         pass(world, 60);
     }
     let last = plan_for(world, stack, purpose, &[]);
-    assert!(last.is_empty(), "{:?} {:?} {:?}", last.steps.keys(), last.refusals, last.notes);
+    assert!(last.is_empty(), "{:?} {:?} {:?}", last.steps.keys(), last.refusals, last.note_lines());
 }
 
 /// Advances time while the safety monitors run.

@@ -131,7 +131,7 @@ fn split_of_little_data_is_explained() {
 
     let text =
         pools_text(1, 4).replace("role = 'storage'", "role = 'storage', scale_out = 'split'");
-    let notes = plan(&world, &stack(&text)).notes;
+    let notes = plan(&world, &stack(&text)).note_lines();
     assert!(notes.iter().any(|note| note.contains("splits no range")), "{notes:#?}");
 }
 

@@ -52,7 +52,7 @@ fn prometheus_can_reach_the_keeper() {
 #[test]
 fn plan_warns_about_a_pod_monitor_without_the_keeper() {
     let warns = |stack: &Stack| {
-        plan(&sandbox(), stack).notes.iter().any(|note| note.contains("enable_compression"))
+        plan(&sandbox(), stack).note_lines().iter().any(|note| note.contains("enable_compression"))
     };
     let mut stack = declared(3, "");
     assert!(!warns(&stack));

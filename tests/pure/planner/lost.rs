@@ -65,7 +65,11 @@ fn member_of_lost_node_is_force_removed_with_consent() {
         assert!(entry.help.contains("--consent Pod/tsdb/history-data-2"), "{failure:?} {entry:#?}");
         let plan = plan_for(&world, &wanted, PlanPurpose::Apply, &consents());
         assert_eq!(plan.refusals, vec![], "{failure:?}");
-        assert!(!plan.notes.iter().any(|it| it.contains("has no effect")), "{:?}", plan.notes);
+        assert!(
+            !plan.note_lines().iter().any(|it| it.contains("has no effect")),
+            "{:?}",
+            plan.note_lines()
+        );
         assert_eq!(has_force_delete(&plan), failure == NodeFailure::Unreachable, "{plan:#?}");
         let force_removal = &plan.steps[&id("drain/Pod/tsdb/history-data-2")];
         assert!(
@@ -195,7 +199,7 @@ fn impossible_replacement_is_not_suggested() {
     let notes = |text: &str| {
         let world = world(text);
         lose_node_of(&world, LOST, NodeFailure::Unreachable);
-        plan(&world, &stack(text)).notes.join("\n")
+        plan(&world, &stack(text)).note_lines().join("\n")
     };
     let offer = format!("`tsinfra replace STACK {LOST}` to replace the member with an empty one");
     assert!(notes(LOCAL).contains(&offer));
@@ -213,7 +217,7 @@ fn destroy_reports_failed_nodes() {
     let world = world(LOCAL);
     lose_node_of(&world, LOST, NodeFailure::Unreachable);
     let suggests_node_deletion = |plan: &Plan| {
-        plan.notes.iter().any(|it| it.contains("kubectl -n tsdb delete node worker-"))
+        plan.note_lines().iter().any(|it| it.contains("kubectl -n tsdb delete node worker-"))
     };
     assert!(suggests_node_deletion(&destroy_plan(&world, &stack(LOCAL))));
     let live = world.sandbox.snapshot();
@@ -222,7 +226,7 @@ fn destroy_reports_failed_nodes() {
     world.sandbox.modify_cluster(|cluster| cluster.delete(&node));
     pass(&world, 120);
     let plan = destroy_plan(&world, &stack(LOCAL));
-    assert!(!suggests_node_deletion(&plan), "{:?}", plan.notes);
+    assert!(!suggests_node_deletion(&plan), "{:?}", plan.note_lines());
     let outcome = run(&world, &plan);
     assert!(outcome.is_complete(&plan), "{outcome:#?}");
 }
@@ -304,16 +308,16 @@ fn plan_explains_rescheduling_of_csi_member() {
     let planned = plan(&world, &stack(CLOUD));
     assert!(planned.steps.values().all(|step| step.action == Action::Await), "{planned:#?}");
     let has_note = |name: &str, words: &str| {
-        planned.notes.iter().any(|note| note.contains(name) && note.contains(words))
+        planned.note_lines().iter().any(|note| note.contains(name) && note.contains(words))
     };
     assert!(
         has_note(LOST, "out-of-service") && !has_note(LOST, "tsinfra replace"),
         "{:#?}",
-        planned.notes
+        planned.note_lines()
     );
     let destroy = plan_for(&world, &stack(CLOUD), PlanPurpose::Destroy, &[]);
     assert!(
-        destroy.notes.iter().any(|note| note.contains("kubectl -n tsdb delete node")),
+        destroy.note_lines().iter().any(|note| note.contains("kubectl -n tsdb delete node")),
         "{destroy:#?}"
     );
 }

@@ -349,8 +349,11 @@ fn deleted_volume_in_use_is_not_free() {
     let text = changed(LOCAL, "nodes     = 3", "nodes     = 4");
     let four = stack(&with_more_volumes(&text, &[(4, "")]));
     let plan = plan(&world, &four);
-    let bound = plan.notes.iter().find(|note| note.contains("data-history-data-3 will bind to"));
-    assert!(bound.is_some_and(|note| !note.contains(&lost.name)), "{:#?}", plan.notes);
+    let bound = plan
+        .note_lines()
+        .into_iter()
+        .find(|note| note.contains("data-history-data-3 will bind to"));
+    assert!(bound.is_some_and(|note| !note.contains(&lost.name)), "{:#?}", plan.note_lines());
 }
 
 #[test]

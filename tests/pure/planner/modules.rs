@@ -155,7 +155,7 @@ fn forgotten_input_is_reported() {
     let text = SITES.replace("-${inputs.nodes}", "");
     let (world, with) = (sandbox(), |nodes| read(&text, &[("nodes", nodes)]).unwrap());
     let warnings = |stack: &Stack| {
-        let notes = plan(&world, stack).notes;
+        let notes = plan(&world, stack).note_lines();
         notes.into_iter().filter(|it| it.contains("input `nodes`")).collect::<Vec<_>>()
     };
     apply_all(&world, &with("4"));

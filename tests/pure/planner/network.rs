@@ -99,7 +99,7 @@ fn other_policies_are_reported_only_if_they_block_members() {
         let world = sandbox();
         create(&world, ObjectKey::cluster_scoped(Kind::Namespace, "tsdb"), json!({}));
         create(&world, within(Kind::NetworkPolicy, "other"), json!({ "spec": spec }));
-        let mut notes = plan(&world, &with_keys(keys)).notes;
+        let mut notes = plan(&world, &with_keys(keys)).note_lines();
         notes.retain(|note| note.contains("`other` blocks"));
         assert_eq!(notes.len(), usize::from(expected.is_some()), "{spec}: {notes:#?}");
         assert!(expected.is_none_or(|it| notes[0].contains(it)), "{spec}: {notes:#?}");

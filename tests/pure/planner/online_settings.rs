@@ -52,7 +52,7 @@ fn restarts(plan: &Plan) -> usize {
 }
 
 fn notes(plan: &Plan) -> Vec<&str> {
-    plan.notes.iter().filter_map(|it| it.strip_prefix("Setting ")).collect()
+    plan.notes.iter().filter_map(|it| it.text.strip_prefix("Setting ")).collect()
 }
 
 fn configured(world: &Sandbox) -> Option<String> {
@@ -99,7 +99,7 @@ fn other_changes_restart_and_the_plan_counts_the_members() {
     ] {
         let plan = plan(&world, &with(&settings));
         assert_eq!((restarts(&plan), statements(&plan)), (members, Vec::new()), "{settings}");
-        assert!(notes(&plan).iter().any(|it| it.contains(&note)), "{:?}", plan.notes);
+        assert!(notes(&plan).iter().any(|it| it.contains(&note)), "{:?}", plan.note_lines());
     }
     let old = |ms| {
         stack(&format!(
@@ -119,7 +119,7 @@ fn other_changes_restart_and_the_plan_counts_the_members() {
     assert!(
         notes(&plan)[0].contains("members. This setting needs no restart if"),
         "{:?}",
-        plan.notes
+        plan.note_lines()
     );
 }
 
@@ -199,6 +199,6 @@ fn tdengine_plans_use_the_same_words() {
         "`numOfCommitThreads` of cluster.power: restarts 3 members.",
         "`slowLogThreshold` of cluster.power: no restart.",
     ] {
-        assert!(notes(&plan).contains(&note), "{:?}", plan.notes);
+        assert!(notes(&plan).contains(&note), "{:?}", plan.note_lines());
     }
 }

@@ -87,7 +87,11 @@ fn existing_cluster_gets_its_password_before_it_is_exposed() {
         let change = plan(&world, &wanted);
         let step = &change.steps[&StepId("tell/db/password".to_owned())];
         assert!(step.after.contains(&StepId(format!("create/{}", secret()))), "{step:#?}");
-        assert!(!change.notes.iter().any(|it| it.contains("old password")), "{:#?}", change.notes);
+        assert!(
+            !change.note_lines().iter().any(|it| it.contains("old password")),
+            "{:#?}",
+            change.note_lines()
+        );
         let outcome = run_until(&world, &change, |_| {
             assert!(has_password(&world) || service_type(&world) == Some("ClusterIP".into()));
             false
@@ -106,7 +110,7 @@ fn long_login_cache_is_reported() {
         stack(&text.replace(&format!("{path} = {{"), &format!("{path} = {{ settings{value},")))
     };
     apply_all(&world, &with_cache(""));
-    let notes = plan(&world, &with_cache(GENERATE)).notes;
+    let notes = plan(&world, &with_cache(GENERATE)).note_lines();
     assert!(
         notes.iter().any(|it| it.contains("accepts the old password for up to 600 seconds")),
         "{notes:#?}"

@@ -97,7 +97,11 @@ fn lost_log_volume_is_not_lost_data() {
         let assert_harmless = || {
             let plan = plan(&world, &stack);
             assert_eq!(plan.refusals, vec![]);
-            assert!(!plan.notes.iter().any(|it| it.contains(&claim.name)), "{:#?}", plan.notes);
+            assert!(
+                !plan.note_lines().iter().any(|it| it.contains(&claim.name)),
+                "{:#?}",
+                plan.note_lines()
+            );
         };
         world.modify_cluster(|cluster| cluster.delete(&claim));
         assert_harmless();

@@ -130,7 +130,7 @@ fn checks_read_the_patched_placement() {
         assert_settled(&running(&stack), &stack);
     }
     let huge = "containers = [{ name = 'big', image = 'big:1', resources.limits.memory = '9Ti' }]";
-    let notes = plan(&sandbox(), &with_patch(PLAIN, huge)).notes.join("\n");
+    let notes = plan(&sandbox(), &with_patch(PLAIN, huge)).note_lines().join("\n");
     assert!(notes.contains("No Kubernetes node is large enough"), "{notes}");
 }
 

@@ -270,7 +270,7 @@ fn unreached_config_node_gets_fix() {
     let follower = (0..3).map(|it| format!("history-config-{it}")).find(|it| it != leader).unwrap();
     let follower = within(Kind::Pod, &follower);
     let is_reported = || {
-        let notes = plan(&world, &wanted).notes;
+        let notes = plan(&world, &wanted).note_lines();
         notes.iter().any(|note| note.contains(&format!("delete pod {leader}`")))
     };
     assert!(!is_reported());
@@ -289,5 +289,5 @@ fn unreached_config_node_gets_fix() {
     let recovered = plan_edited(&world, &wanted, PlanPurpose::Apply, |observed| {
         value(observed, &follower)["status"]["containerStatuses"][0]["ready"] = true.into();
     });
-    assert!(!recovered.notes.iter().any(|note| note.contains("delete pod")));
+    assert!(!recovered.note_lines().iter().any(|note| note.contains("delete pod")));
 }

@@ -63,7 +63,11 @@ fn terminating_claim_blocks_restarts() {
     let claim = within(Kind::PersistentVolumeClaim, "data-history-data-1");
     world.modify_cluster(|cluster| cluster.delete(&claim));
     let idle = plan(&world, &first);
-    assert!(idle.notes.iter().any(|note| note.contains("is being deleted")), "{:?}", idle.notes);
+    assert!(
+        idle.note_lines().iter().any(|note| note.contains("is being deleted")),
+        "{:?}",
+        idle.note_lines()
+    );
     let other = STACK.replace("cpu = \"2\"", "cpu = \"3\"");
     let other = if other == STACK {
         STACK.replace("[cluster.history.pool.data]", "[cluster.history.pool.data]\ngrace = \"9m\"")
@@ -111,9 +115,9 @@ fn unused_consent_is_reported() {
     let (world, stack) = applied();
     let consents = ["cluster.histroy".to_owned()];
     let plan = plan_for(&world, &stack, PlanPurpose::Destroy, &consents);
-    assert!(plan.notes.iter().any(|note| note.contains("cluster.histroy has no effect")));
+    assert!(plan.note_lines().iter().any(|note| note.contains("cluster.histroy has no effect")));
     let plan = plan_for(&world, &stack, PlanPurpose::Destroy, &["cluster.history".to_owned()]);
-    assert_eq!(plan.notes, Vec::<String>::new());
+    assert_eq!(plan.note_lines(), Vec::<String>::new());
 }
 
 /// Values that the API server generates are not shown as known.
@@ -208,8 +212,8 @@ fn terminating_claim_blocks_resumed_restarts() {
     let spared = plan(&world, &stack);
     assert!(!restarts(&spared), "{:#?}", spared.steps);
     assert!(
-        spared.notes.iter().any(|note| note.contains("cannot be restarted")),
+        spared.note_lines().iter().any(|note| note.contains("cannot be restarted")),
         "{:#?}",
-        spared.notes
+        spared.note_lines()
     );
 }

@@ -155,7 +155,11 @@ fn terminating_volume_in_use_gets_a_warning_and_no_step() {
     let plan = plan(&world, &sketch);
     assert!(plan.refusals.is_empty() && plan.steps.is_empty(), "{plan:#?}");
     let warning = format!("Warning: possible data loss. {volume}");
-    assert!(plan.notes.iter().any(|note| note.starts_with(&warning)), "{:?}", plan.notes);
+    assert!(
+        plan.note_lines().iter().any(|note| note.starts_with(&warning)),
+        "{:?}",
+        plan.note_lines()
+    );
 }
 
 #[test]

@@ -13,12 +13,12 @@ fn iotdb(version: &str) -> String {
 }
 
 fn has_note(plan: &Plan, words: &str) -> bool {
-    plan.notes.iter().any(|note| note.contains(words))
+    plan.note_lines().iter().any(|note| note.contains(words))
 }
 
 fn note(plan: &Plan, words: &str) -> String {
-    let found = plan.notes.iter().find(|note| note.contains(words));
-    found.unwrap_or_else(|| panic!("no note has `{words}`: {:#?}", plan.notes)).clone()
+    let found = plan.note_lines().into_iter().find(|note| note.contains(words));
+    found.unwrap_or_else(|| panic!("no note has `{words}`: {:#?}", plan.note_lines()))
 }
 
 #[test]

@@ -104,10 +104,10 @@ fn members_without_metrics_get_fixed_wait() {
     let world = loaded(&text);
     let plan = plan(&world, &restart(&world, &text));
     assert!(
-        plan.notes.iter().any(|note| note.contains("wait 180 s for replication")
+        plan.note_lines().iter().any(|note| note.contains("wait 180 s for replication")
             && note.contains("does not detect stalled replication")),
         "{:?}",
-        plan.notes
+        plan.note_lines()
     );
     let begun = world.elapsed();
     assert!(run(&world, &plan).is_complete(&plan));
@@ -223,7 +223,7 @@ fn existing_wal_mode_is_kept_and_inherited() {
         let (mode, without_key) = (wal_mode(&world, "history-data"), plan(&world, &stack(THREE)));
         assert!(!without_key.changes.contains_key(&within(Kind::StatefulSet, "history-data")));
         assert_eq!(
-            without_key.notes.iter().any(|note| note
+            without_key.note_lines().iter().any(|note| note
                 .contains("possible data loss. cluster.history acknowledges writes before")),
             mode.is_none()
         );
@@ -310,7 +310,7 @@ fn only_exits_without_shutdown_hook_are_unclean() {
 #[test]
 fn ratis_for_data_regions_gets_a_warning() {
     let protocol = "data_region_consensus_protocol_class = \"org.apache.iotdb.consensus.ratis.RatisConsensus\"";
-    let notes = plan(&sandbox(), &stack(&with_setting(protocol))).notes.join("\n");
+    let notes = plan(&sandbox(), &stack(&with_setting(protocol))).note_lines().join("\n");
     assert!(
         notes.contains("RatisConsensus for data regions risks data loss")
             && notes.contains("causes downtime"),

@@ -72,7 +72,7 @@ fn missing_permission_refuses_apply_and_warns_in_plan() {
     let first = plan(&world, &stack);
     let checked = block_on(missing::refuse(&world, &first));
     assert!(
-        checked.refusals.is_empty() && checked.notes.len() == first.notes.len() + 1,
+        checked.refusals.is_empty() && checked.note_lines().len() == first.note_lines().len() + 1,
         "{checked:#?}"
     );
     let namespace = ObjectKey::cluster_scoped(Kind::Namespace, stack.namespace.as_str());
@@ -90,7 +90,11 @@ fn missing_permission_refuses_apply_and_warns_in_plan() {
     let mut noted = plan.clone();
     block_on(missing::add_note(&world, &mut noted));
     assert!(noted.refusals.is_empty() && noted.steps == plan.steps);
-    assert!(noted.notes.iter().any(|note| note.contains(&lacks)), "{:?}", noted.notes);
+    assert!(
+        noted.note_lines().iter().any(|note| note.contains(&lacks)),
+        "{:?}",
+        noted.note_lines()
+    );
 }
 
 #[test]
@@ -101,7 +105,7 @@ fn empty_plan_checks_no_permissions() {
     assert!(!again.has_work());
     block_on(missing::add_note(&world, &mut again));
     assert!(block_on(missing::refuse(&world, &again)).refusals.is_empty());
-    assert!(again.notes.is_empty() && world.queries.borrow().is_empty());
+    assert!(again.note_lines().is_empty() && world.queries.borrow().is_empty());
 }
 
 /// A run with `prepare` was interrupted, and `prepare` was then removed. The new file's permissions must cover deleting the

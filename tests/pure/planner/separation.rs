@@ -173,7 +173,7 @@ pub(super) fn required_consents(plan: &Plan) -> Vec<String> {
 }
 
 fn has_note(plan: &Plan, words: &str) -> bool {
-    plan.notes.iter().any(|note| note.contains(words))
+    plan.note_lines().iter().any(|note| note.contains(words))
 }
 
 /// Applies a golden case's first stack and loads data. Returns that world and the second stack.
@@ -360,9 +360,9 @@ fn compute_pool_keeps_replicas_to_separate_zones() {
     }
     rest(&world, 60);
     let kept = apply_all(&world, &stack);
-    assert!(moves(&kept).is_empty() && has_note(&kept, SAME_ZONE), "{:#?}", kept.notes);
+    assert!(moves(&kept).is_empty() && has_note(&kept, SAME_ZONE), "{:#?}", kept.note_lines());
     let moved = plan_for(&world, &stack, PlanPurpose::Apply, &[SAME_ZONE.to_owned()]);
-    assert!(moves(&moved).len() == 1 && has_note(&moved, "Warning: "), "{:#?}", moved.notes);
+    assert!(moves(&moved).len() == 1 && has_note(&moved, "Warning: "), "{:#?}", moved.note_lines());
 }
 
 #[test]
@@ -382,7 +382,11 @@ fn colocating_split_needs_consent() {
     world.modify_cluster(|cluster| cluster.load_database("tsdb/db", load)).unwrap();
     let splits = |plan: &Plan| plan.steps.values().any(|step| step.title.starts_with("split "));
     let skipped = plan(&world, &four);
-    assert!(!splits(&skipped) && has_note(&skipped, "Splits are skipped"), "{:#?}", skipped.notes);
+    assert!(
+        !splits(&skipped) && has_note(&skipped, "Splits are skipped"),
+        "{:#?}",
+        skipped.note_lines()
+    );
     assert!(splits(&plan_for(&world, &four, PlanPurpose::Apply, &[SAME_ZONE.to_owned()])));
 }
 

@@ -233,7 +233,7 @@ fn spread_is_added_only_if_the_volumes_allow_it() {
     add_nodes(&world, &["b1", "c1"]);
     assert_refused(&world, &iotdb(ZONE, 3), Rule::Spread, "keep 3 in a, 0 in b, 0 in c");
     let unspread = plan(&world, &iotdb("", 3));
-    assert!(unspread.is_empty() && unspread.notes[0].contains("downtime if a fails"));
+    assert!(unspread.is_empty() && unspread.note_lines()[0].contains("downtime if a fails"));
     assert!(status_notes(&world, &iotdb("", 3)).contains("migrate to a new pool"));
     free_volumes(&world);
     let added = apply_all(&world, &iotdb(ZONE, 3));
@@ -270,9 +270,9 @@ fn new_zone_relaxes_the_constraint() {
     assert_eq!(nodes_of(&world, "data"), before);
     let next = plan(&world, &stack);
     assert!(
-        next.is_empty() && next.notes.concat().contains("Zone d has no member"),
+        next.is_empty() && next.note_lines().concat().contains("Zone d has no member"),
         "{:?}",
-        next.notes
+        next.note_lines()
     );
 }
 
@@ -328,9 +328,9 @@ fn without_spread_crowding_is_only_reported() {
     let world = running(&["n1", "n2", "n3"], &stack);
     drain(&world, &["n1"]);
     let found = plan(&world, &stack);
-    assert!(found.is_empty() && found.notes.concat() == status_notes(&world, &stack));
-    assert_eq!(found.notes.len(), 2, "{:?}", found.notes);
-    for note in &found.notes {
+    assert!(found.is_empty() && found.note_lines().concat() == status_notes(&world, &stack));
+    assert_eq!(found.note_lines().len(), 2, "{:?}", found.note_lines());
+    for note in &found.note_lines() {
         let member = note.split_once("`tsinfra restart STACK ").unwrap().1.trim_end_matches("`.");
         let restart = Task::restart(&world, &stack, Some(member));
         apply_all(&world, &restart);

@@ -93,7 +93,10 @@ fn lower_access_revokes_the_rest() {
         let (world, _) = created(&[engine, INGEST, WRITES]);
         let plan = apply_all(&world, &declared(&[engine, INGEST, READS]));
         assert_eq!(Vec::from_iter(privileges(&world)), ["SELECT"]);
-        assert!(plan.notes.iter().any(|note| note.contains("a revoked privilege")), "{plan:#?}");
+        assert!(
+            plan.note_lines().iter().any(|note| note.contains("a revoked privilege")),
+            "{plan:#?}"
+        );
     }
 }
 
@@ -196,7 +199,7 @@ fn interrupted_creation_continues() {
 fn iotdb_warns_about_access_to_a_missing_database() {
     let warns = |keys: &[&str]| {
         let plan = plan(&sandbox(), &declared(keys));
-        plan.notes.iter().any(|note| note.contains("`meters`, which does not exist yet"))
+        plan.note_lines().iter().any(|note| note.contains("`meters`, which does not exist yet"))
     };
     assert!(warns(&[IOTDB, INGEST, WRITES]));
     assert!(!warns(&[IOTDB, INGEST, WRITES, "database.meters = {}"]));

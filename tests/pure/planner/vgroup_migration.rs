@@ -61,7 +61,10 @@ fn new_dnode_gets_its_share() {
     assert_eq!(seen.groups.len(), 8, "all vgroups are idle");
     assert!(seen.groups.values().all(|holders| holders.len() == 3));
     let next = super::plan(&world, &four);
-    assert!(next.is_empty() && next.impacts.is_empty() && next.notes.is_empty(), "{next:#?}");
+    assert!(
+        next.is_empty() && next.impacts.is_empty() && next.note_lines().is_empty(),
+        "{next:#?}"
+    );
 }
 
 /// TDengine accepts one change at a time, and a move is safe only while all dnodes run.
@@ -124,9 +127,9 @@ fn scale_in_defers_moves_with_note() {
     let plan = plan(&world, &with_another_pool(THREE));
     assert!(moves(&plan).is_empty());
     assert!(
-        plan.notes.iter().any(|note| note.contains("because this plan removes members")),
+        plan.note_lines().iter().any(|note| note.contains("because this plan removes members")),
         "{:?}",
-        plan.notes
+        plan.note_lines()
     );
 }
 
@@ -137,7 +140,11 @@ fn database_change_defers_moves() {
     let altered = format!("{FOUR}\n[cluster.power.database.load0]\nreplica = 1\n");
     let altered = plan(&world, &stack(&altered));
     assert!(moves(&altered).is_empty());
-    assert!(altered.notes.iter().any(|note| note.contains("`load0`")), "{:?}", altered.notes);
+    assert!(
+        altered.note_lines().iter().any(|note| note.contains("`load0`")),
+        "{:?}",
+        altered.note_lines()
+    );
 }
 
 /// A running move continues after tsinfra is killed. The remaining moves wait for it.
@@ -217,11 +224,11 @@ fn split_vgroups_move_in_next_apply() {
     let split_plan = apply_all(&world, &after);
     assert!(
         moves(&split_plan).is_empty()
-            && split_plan.notes.iter().any(|note| note.contains("The next plan"))
+            && split_plan.note_lines().iter().any(|note| note.contains("The next plan"))
     );
     assert_eq!(vnode_counts(&topology(&world, &after)), [4, 4, 4, 0]);
     assert_eq!(moves(&apply_all(&world, &after)).len(), 3);
     assert_eq!(vnode_counts(&topology(&world, &after)), [3, 3, 3, 3]);
     let rest = plan(&world, &after);
-    assert!(rest.is_empty() && rest.notes.is_empty(), "{rest:#?}");
+    assert!(rest.is_empty() && rest.note_lines().is_empty(), "{rest:#?}");
 }

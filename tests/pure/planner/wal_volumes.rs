@@ -246,7 +246,11 @@ fn replaced_wal_claim_is_reported() {
     assert_eq!(plan.refusals, vec![]);
     assert!(plan.steps.is_empty(), "{:#?}", plan.steps);
     let expected = "wal-history-data-1 is not the original PVC of history-data-1";
-    assert!(plan.notes.iter().any(|note| note.contains(expected)), "{:#?}", plan.notes);
+    assert!(
+        plan.note_lines().iter().any(|note| note.contains(expected)),
+        "{:#?}",
+        plan.note_lines()
+    );
 }
 
 /// A run was interrupted while it annotated the PVCs. The next run continues, and reports no replaced WAL.
@@ -258,9 +262,9 @@ fn partial_annotation_is_not_data_loss() {
     edit(&world.sandbox, "kubectl", &claim, json!({ "metadata": { "annotations": bare } }));
     let next = apply_all(&world, &stack(CLOUD));
     assert!(
-        !next.notes.iter().any(|note| note.contains("is not the original PVC")),
+        !next.note_lines().iter().any(|note| note.contains("is not the original PVC")),
         "{:#?}",
-        next.notes
+        next.note_lines()
     );
     let live = world.sandbox.snapshot();
     assert!(

@@ -33,7 +33,7 @@ impl Site {
                 !is_ready(&applied.before, pod)
                     && applied
                         .plan
-                        .notes
+                        .note_lines()
                         .iter()
                         .any(|note| note.contains("is degraded") && note.contains(pod))
             };

@@ -141,7 +141,7 @@ fn weaker_durability_is_an_effect() {
             plan.steps.values().any(|step| step.effect.weakens == Some(Protection::Durability)),
             "{engine}"
         );
-        assert!(plan.notes.iter().any(|note| note.starts_with("Warning") && note.contains("before they are on disk")), "{:?}", plan.notes);
+        assert!(plan.note_lines().iter().any(|note| note.starts_with("Warning") && note.contains("before they are on disk")), "{:?}", plan.note_lines());
     }
 }
 
@@ -351,7 +351,7 @@ fn restore_key_of_a_running_cluster_advises_a_second_cluster() {
     site.document["cluster"]["east"]["restore"] =
         json!({ "from": "backup.east", "at": "2025-06-01" });
     let plan = site.checkup().plan.unwrap();
-    let text = format!("{:?} {:?}", plan.notes, plan.refusals);
+    let text = format!("{:?} {:?}", plan.note_lines(), plan.refusals);
     assert!(text.contains("second cluster") && !text.contains("delete those"), "{text}");
 }
 
@@ -400,7 +400,7 @@ fn only_new_volumes_need_a_second_plan_for_their_reclaim_policy() {
     site.document["storage"]["kept"]["reclaim"] = json!("retain");
     site.succeed(Command::Apply);
     let announces = |site: &Site| {
-        site.checkup().plan.unwrap().notes.concat().contains("sets new volumes to Retain")
+        site.checkup().plan.unwrap().note_lines().concat().contains("sets new volumes to Retain")
     };
     site.document["cluster"]["east"]["pool"]["data"]["storage"]["size"] = json!("150Gi");
     assert!(!announces(&site));

@@ -285,8 +285,8 @@ impl Site {
         Ok(Run {
             is_success: end == ReconcileEnd::Complete && !is_idle_with_missing,
             has_applied: !applied.is_empty(),
+            notes: plan.note_lines(),
             refusals: plan.refusals,
-            notes: plan.notes,
             applied,
         })
     }

@@ -34,7 +34,7 @@ fn warns(cluster: &SimCluster, stack: &Stack) -> bool {
     let request = PlanRequest { stack, digest: "", operation: Operation::Apply, consents: &[] };
     let world = Sandbox::from_snapshot(cluster.clone());
     let plan = block_on(plan_selection(&world, &request, &Selection::default())).unwrap();
-    plan.notes.iter().any(|note| note.contains("ends the running backup"))
+    plan.note_lines().iter().any(|note| note.contains("ends the running backup"))
 }
 
 #[test]

@@ -31,7 +31,7 @@ fn repaired(
     });
     assert_eq!(none, [""; 0], "{}", forbidden.log.join("\n"));
     assert!(!forbidden.messages().is_empty(), "{}", forbidden.log.join("\n"));
-    assert!(!actions.is_empty(), "{:?}\n{}", allowed.plan().notes, allowed.log.join("\n"));
+    assert!(!actions.is_empty(), "{:?}\n{}", allowed.plan().note_lines(), allowed.log.join("\n"));
     (allowed, actions)
 }
 
@@ -194,7 +194,11 @@ fn filling_volume_is_expanded_up_to_its_ceiling() {
         "{messages}"
     );
     site.assert_converged();
-    assert!(!site.plan().notes.concat().contains("more than"), "{:?}", site.plan().notes);
+    assert!(
+        !site.plan().note_lines().concat().contains("more than"),
+        "{:?}",
+        site.plan().note_lines()
+    );
 }
 
 #[test]

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use tsinfra_model::k8s::object::Kind;
 use tsinfra_model::plan::fix::KubectlCall;
+use tsinfra_model::plan::note::Note;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::step::{Action, Step};
 use tsinfra_model::plan::{ChangeOperation, Plan, PlanPurpose, Refusal};
@@ -21,12 +22,12 @@ pub async fn add_note(world: &dyn World, plan: &mut Plan) {
     }
     let missing = world.missing_permissions(&for_plan(plan)).await;
     if !missing.is_empty() {
-        plan.notes.push(format!(
+        plan.notes.push(Note::info(format!(
             "The user who created this plan lacks permissions required to apply it: {}. To get \
              the permissions, {}.",
             format_permissions(&missing),
             help(plan, &missing)
-        ));
+        )));
     }
 }
 
@@ -45,11 +46,11 @@ pub async fn refuse<'a>(world: &dyn World, plan: &'a Plan) -> Cow<'a, Plan> {
     let is_in_new_namespace =
         |permission: &Permission| permission.namespace.as_ref() == Some(&plan.namespace);
     if creates_namespace(plan) && missing.iter().all(is_in_new_namespace) {
-        refused.notes.push(format!(
+        refused.notes.push(Note::info(format!(
             "You have no permissions yet in namespace `{}`, which this plan creates. Unless the \
              permissions are granted, the apply stops after creating the namespace.",
             plan.namespace
-        ));
+        )));
         return Cow::Owned(refused);
     }
     refused.refusals.push(Refusal {

@@ -7,6 +7,7 @@ use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::plan::drift::Drift;
 use tsinfra_model::plan::fix::Fix;
 pub use tsinfra_model::plan::fix::consent_flags;
+use tsinfra_model::plan::note::Note;
 use tsinfra_model::plan::remedy::{MemberFix, Remedy};
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::{Change, FieldConflict, Refusal};
@@ -26,15 +27,15 @@ pub enum NoteSubject {
     Object(ObjectKey),
 }
 
-/// The subjects of each note, by note text. Several clusters can add the same text.
-pub type NoteSubjects = BTreeMap<String, BTreeSet<NoteSubject>>;
+/// The subjects of each note, by note. Several clusters can add the same note.
+pub type NoteSubjects = BTreeMap<Note, BTreeSet<NoteSubject>>;
 
 #[derive(Clone, Debug, Default)]
 #[must_use]
 pub struct Findings {
     pub refusals: BTreeSet<Refusal>,
     /// Notes in the order in which they were first added.
-    pub notes: Vec<String>,
+    pub notes: Vec<Note>,
     /// A partial plan omits a note if it includes none of its subjects.
     pub note_subjects: NoteSubjects,
     /// The subject of the next notes that name no objects.
@@ -171,18 +172,22 @@ impl Findings {
     }
 
     /// Adds a note, unless it is a duplicate.
-    pub fn note(&mut self, text: String) {
-        self.note_about([NoteSubject::Stack], text);
+    pub fn note(&mut self, note: impl Into<Note>) {
+        self.note_about([NoteSubject::Stack], note.into());
     }
 
-    fn note_about(&mut self, subjects: impl IntoIterator<Item = NoteSubject>, text: String) {
+    pub fn warn(&mut self, text: impl Into<String>) {
+        self.note(Note::warning(text));
+    }
+
+    fn note_about(&mut self, subjects: impl IntoIterator<Item = NoteSubject>, note: Note) {
         let narrowed = subjects.into_iter().map(|subject| match subject {
             NoteSubject::Stack => self.current_subject.clone(),
             specific => specific,
         });
-        self.note_subjects.entry(text.clone()).or_default().extend(narrowed);
-        if !self.notes.contains(&text) {
-            self.notes.push(text);
+        self.note_subjects.entry(note.clone()).or_default().extend(narrowed);
+        if !self.notes.contains(&note) {
+            self.notes.push(note);
         }
     }
 
@@ -193,8 +198,20 @@ impl Findings {
     }
 
     /// Adds a note that concerns specific objects.
-    pub fn note_for<'a>(&mut self, objects: impl IntoIterator<Item = &'a ObjectKey>, text: String) {
-        self.note_about(objects.into_iter().cloned().map(NoteSubject::Object), text);
+    pub fn note_for<'a>(
+        &mut self,
+        objects: impl IntoIterator<Item = &'a ObjectKey>,
+        note: impl Into<Note>,
+    ) {
+        self.note_about(objects.into_iter().cloned().map(NoteSubject::Object), note.into());
+    }
+
+    pub fn warn_for<'a>(
+        &mut self,
+        objects: impl IntoIterator<Item = &'a ObjectKey>,
+        text: impl Into<String>,
+    ) {
+        self.note_for(objects, Note::warning(text));
     }
 
     /// Adds a note about work that is left to a follow-up plan.
@@ -223,9 +240,9 @@ impl Findings {
     /// directly.
     pub fn merge(&mut self, mut later: Self) {
         self.refusals.extend(later.refusals);
-        for text in later.notes {
-            let subjects = later.note_subjects.remove(&text);
-            self.note_about(subjects.unwrap_or_else(|| [NoteSubject::Stack].into()), text);
+        for note in later.notes {
+            let subjects = later.note_subjects.remove(&note);
+            self.note_about(subjects.unwrap_or_else(|| [NoteSubject::Stack].into()), note);
         }
         for (member, remedy) in later.noted_remedies {
             self.noted_remedies.entry(member).or_insert(remedy);

@@ -106,12 +106,12 @@ fn refusals(plan: &Plan) -> Markup {
 
 fn notes(plan: &Plan) -> Markup {
     let partial = super::plan::partial_plan_note(plan);
-    let notes: Vec<&String> = plan.notes.iter().chain(&partial).collect();
+    let notes: Vec<String> = plan.note_lines().into_iter().chain(partial).collect();
     html! {
         @if !notes.is_empty() {
             section aria-labelledby="notes" {
                 h2 #notes { "Notes" }
-                ul.cards { @for note in notes { li.note { p { (prose(note)) } } } }
+                ul.cards { @for note in &notes { li.note { p { (prose(note)) } } } }
             }
         }
     }

@@ -387,9 +387,7 @@ fn blocked(plan: &Plan, paint: Paint) -> String {
 fn notes(plan: &Plan, paint: Paint) -> String {
     let mut text = String::from(if plan.notes.is_empty() { "" } else { "\n" });
     for note in &plan.notes {
-        let warning = note.strip_prefix("Warning: ");
-        let (label, note) = warning.map_or(("Note: ", note.as_str()), |rest| ("Warning: ", rest));
-        text.push_str(&paragraph(note, label, "      "));
+        text.push_str(&paragraph(&note.text, note.severity.label(), "      "));
     }
     paint.labels(&text)
 }

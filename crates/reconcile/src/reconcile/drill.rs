@@ -175,7 +175,7 @@ impl DrillRun<'_> {
             return Ok(ReconcileEnd::Refused);
         };
         let known = KnownBackups::read(&survey.stack, &survey.observed, original_names);
-        durations::of_drill(&known, backup, &id).iter().for_each(|note| on_part(note));
+        durations::of_drill(&known, backup, &id).iter().for_each(|note| on_part(&note.to_string()));
         let outcome = Box::pin(self.restore(&copies, BackupLookup::Found(contents))).await?;
         match outcome {
             CopyOutcome { end: ReconcileEnd::Complete, restore_seconds: Some(seconds), .. } => {

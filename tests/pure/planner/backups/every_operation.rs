@@ -190,7 +190,7 @@ fn every_operation_passes_every_safeguard() {
         if plan.refusals.iter().all(|refusal| refusal.rule != Rule::Replace) {
             let lowers_wal = plan.steps.iter().any(|(id, step)| step.clears_stall(id));
             assert_eq!(state.is_some_and(|state| state.is_wal_size_lowered), lowers_wal, "{name}");
-            let has_note = |words: &str| plan.notes.iter().any(|note| note.contains(words));
+            let has_note = |words: &str| plan.note_lines().iter().any(|note| note.contains(words));
             assert!(has_note("--consent cluster.typo has no effect"), "{name}");
             let runs_restic = plan.backup_actions().next().is_some();
             assert_eq!(has_note("The Jobs in this plan run"), runs_restic, "{name}");
@@ -238,7 +238,11 @@ fn overwriting_restore_never_selects_its_own_safety_backup() {
     }
 
     let named = plan_for(world, &scene.restore(Some(id.clone())), PlanPurpose::Apply, &consents);
-    assert!(named.notes.iter().all(|note| !note.contains("has no effect")), "{:#?}", named.notes);
+    assert!(
+        named.note_lines().iter().all(|note| !note.contains("has no effect")),
+        "{:#?}",
+        named.note_lines()
+    );
     assert!(
         named.steps.values().all(|step| !matches!(task_of(step), Some(BackupTask::Expire { .. })))
     );
@@ -256,7 +260,11 @@ fn refused_restore_does_not_report_its_consent_as_unused() {
     let restore = scene.restore(Some(scene.backup_id.clone()));
     let plan = plan_for(&scene.world, &restore, PlanPurpose::Apply, &[OVERWRITE.to_owned()]);
     assert_eq!(plan.refusals[0].rule, Rule::Backup);
-    assert!(plan.notes.iter().all(|note| !note.contains("has no effect")), "{:#?}", plan.notes);
+    assert!(
+        plan.note_lines().iter().all(|note| !note.contains("has no effect")),
+        "{:#?}",
+        plan.note_lines()
+    );
 }
 
 /// Format 1.17 stores neither the subcommand nor the purposes of the steps.

@@ -168,7 +168,7 @@ fn removing_the_key_during_a_restore_needs_consent() {
     let with_key = plan(&world, &restoring);
     assert!(
         with_key.is_empty()
-            && with_key.notes.iter().any(|note| note.contains("`restore` has no effect"))
+            && with_key.note_lines().iter().any(|note| note.contains("`restore` has no effect"))
     );
 }
 

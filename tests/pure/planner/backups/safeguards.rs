@@ -14,7 +14,7 @@ fn risky_plans(world: &Sandbox, text: &str) -> [Plan; 3] {
 }
 
 fn has_note(plan: &Plan, words: &str) -> bool {
-    plan.notes.iter().any(|it| it.contains(words))
+    plan.note_lines().iter().any(|it| it.contains(words))
 }
 
 #[test]
@@ -26,7 +26,7 @@ fn risky_plans_show_the_last_verified_backup() {
             assert!(
                 has_note(&plan, words) && plan.backup_actions().count() == 0,
                 "{:#?}",
-                plan.notes
+                plan.note_lines()
             );
         }
     };
@@ -148,9 +148,9 @@ fn interrupted_upgrade_resumes_without_a_second_backup() {
     stop_after_config_nodes(&world, &plan(&world, &upgraded));
     let resumed = plan(&world, &upgraded);
     assert!(
-        resumed.notes.iter().any(|note| note.contains("takes no new backup")),
+        resumed.note_lines().iter().any(|note| note.contains("takes no new backup")),
         "{:#?}",
-        resumed.notes
+        resumed.note_lines()
     );
     complete(&world, &resumed);
     assert_eq!(listed(&world).len(), 1);
@@ -168,6 +168,6 @@ fn resumed_upgrade_warns_that_no_backup_exists() {
     stop_after_config_nodes(&world, &plan_for(&world, &upgraded, PlanPurpose::Apply, &consents));
     let resumed = plan(&world, &upgraded);
     assert_eq!(resumed.backup_actions().count(), 0);
-    assert!(has_note(&resumed, "takes no new backup"), "{:#?}", resumed.notes);
-    assert!(has_note(&resumed, warning), "{:#?}", resumed.notes);
+    assert!(has_note(&resumed, "takes no new backup"), "{:#?}", resumed.note_lines());
+    assert!(has_note(&resumed, warning), "{:#?}", resumed.note_lines());
 }

@@ -35,7 +35,7 @@ fn bootstrap_setting_is_immutable() {
 #[test]
 fn global_setting_on_pool_warns() {
     let wanted = stack(&format!("{STACK}settings = {{ slowLogThreshold = 33 }}\n"));
-    let notes = plan(&world(STACK), &wanted).notes;
+    let notes = plan(&world(STACK), &wanted).note_lines();
     assert!(
         notes.iter().any(|it| it.contains("`slowLogThreshold` is a global setting")),
         "{notes:#?}"
@@ -50,7 +50,10 @@ fn durability_changes_only_when_the_stack_sets_it() {
     let world = world(&with_mode("async"));
     let omitted = plan(&world, &stack(STACK));
     assert_eq!(statements(&omitted), [""; 0]);
-    assert!(omitted.notes.iter().any(|it| it.contains("data loss in `metering`")), "{omitted:#?}");
+    assert!(
+        omitted.note_lines().iter().any(|it| it.contains("data loss in `metering`")),
+        "{omitted:#?}"
+    );
     let plan = apply_all(&world, &stack(&with_mode("sync")));
     assert_eq!(statements(&plan), ["ALTER DATABASE `metering` WAL_LEVEL 2 WAL_FSYNC_PERIOD 0"]);
     assert_settled(&world, &stack(STACK));

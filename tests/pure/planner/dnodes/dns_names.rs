@@ -190,9 +190,9 @@ fn old_pods_transfer_leadership_before_restart() {
     let of_leader = [format!("lead/Pod/tsdb/{leads}"), format!("delete/Pod/tsdb/{leads}")];
     assert!(order.ends_with(&of_leader), "{order:#?}");
     assert!(
-        plan.notes.iter().any(|note| note.contains("transfers leadership first")),
+        plan.note_lines().iter().any(|note| note.contains("transfers leadership first")),
         "{:?}",
-        plan.notes
+        plan.note_lines()
     );
     assert_settled(&world, &stack(STACK));
     assert_safe(&world);

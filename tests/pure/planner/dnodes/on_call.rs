@@ -103,7 +103,7 @@ fn mnodes_are_dropped_after_restarts() {
     let wanted = stack(&changed(&fewer, "memory = \"4Gi\"", "memory = \"8Gi\""));
     let first = apply_all(&world, &wanted);
     assert!(
-        first.notes.iter().any(|note| note.contains("deferred to the next plan")),
+        first.note_lines().iter().any(|note| note.contains("deferred to the next plan")),
         "{first:#?}"
     );
     apply_all(&world, &wanted);
@@ -329,8 +329,8 @@ fn downgrade_is_refused_while_database_is_unreachable() {
     let consented = plan_for(&world, &stack(STACK), PlanPurpose::Apply, &[consent]);
     assert_eq!(consented.refusals, []);
     assert!(
-        !consented.notes.iter().any(|note| note.contains("no effect")),
+        !consented.note_lines().iter().any(|note| note.contains("no effect")),
         "{:#?}",
-        consented.notes
+        consented.note_lines()
     );
 }

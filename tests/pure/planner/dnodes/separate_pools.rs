@@ -299,7 +299,7 @@ fn blocked_vgroup_is_reported_with_a_fix_that_works() {
 }
 
 fn notes(world: &Sandbox, text: &str) -> String {
-    render::text::unwrap_lines(&plan(world, &stack(text)).notes.join("\n"))
+    render::text::unwrap_lines(&plan(world, &stack(text)).note_lines().join("\n"))
 }
 
 /// Control and compute members can have no vnodes, so they do not count.

@@ -27,7 +27,7 @@ fn vnode_limit_mismatch_is_reported() {
             topology(observed).members.values_mut().next_back().unwrap().regions_max =
                 Some(vnodes_max);
         });
-        plan.notes
+        plan.note_lines()
     };
     assert_eq!(notes_for(16), Vec::<String>::new());
     let [note] = &notes_for(9)[..] else { panic!("{:?}", notes_for(9)) };

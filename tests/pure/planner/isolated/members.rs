@@ -99,16 +99,16 @@ fn terminating_pod_counts_as_down() {
 fn incomplete_rollout_is_reported() {
     let (world, stack) = applied();
     let set = within(Kind::StatefulSet, "history-data");
-    assert_eq!(plan(&world, &stack).notes, Vec::<String>::new());
+    assert_eq!(plan(&world, &stack).note_lines(), Vec::<String>::new());
     for field in ["readyReplicas", "updatedReplicas", "observedGeneration"] {
         let idle = plan_edited(&world, &stack, PlanPurpose::Apply, |observed| {
             value(observed, &set)["status"][field] = json!(0);
         });
         let prefix = format!("{set} has");
         assert!(
-            idle.notes.iter().any(|note| note.starts_with(&prefix)),
+            idle.note_lines().iter().any(|note| note.starts_with(&prefix)),
             "{field}: {:?}",
-            idle.notes
+            idle.note_lines()
         );
     }
 }

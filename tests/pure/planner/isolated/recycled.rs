@@ -82,7 +82,7 @@ fn only_consented_volumes_are_recycled() {
     let again = plan_for(&world, &stack, PlanPurpose::Apply, &consents);
     assert!(again.steps.is_empty());
     let idle = format!("--consent {DATA} has no effect in this plan.");
-    assert!(again.notes.contains(&idle), "{:#?}", again.notes);
+    assert!(again.note_lines().contains(&idle), "{:#?}", again.note_lines());
 }
 
 /// Each step requires the same volume, released by the same PVC, and no new PVC with that name.

@@ -274,7 +274,7 @@ fn missing_replica_map_is_reported() {
             storing.for_each(|member| member.regions = regions);
         });
         assert!(plan.impacts.is_empty() && plan.refusals.is_empty());
-        plan.notes.join("\n")
+        plan.note_lines().join("\n")
     };
     assert!(
         notes(4).contains(

@@ -92,7 +92,9 @@ fn replacement_uses_spare_volume() {
     assert!(after.unwrap().as_str().unwrap().contains("worker-4"));
     let again = replacement(&world, |_| ());
     assert!(again.steps.is_empty() && again.refusals.is_empty(), "{again:#?}");
-    assert!(again.notes.iter().any(|note| note.contains("is running, so it is not replaced")));
+    assert!(
+        again.note_lines().iter().any(|note| note.contains("is running, so it is not replaced"))
+    );
 }
 
 /// After an interruption at any step, a run with the same consent reaches the same result.
@@ -172,7 +174,10 @@ fn unsafe_replacement_is_refused() {
     let restarting = plan_with(&world, &heavier, PlanPurpose::Apply, &LOST, |_| ());
     assert_eq!(restarting.refusals, vec![], "other members restart in the next apply");
     assert!(
-        restarting.notes.iter().any(|it| it.contains("history-data are deferred to the next plan")),
+        restarting
+            .note_lines()
+            .iter()
+            .any(|it| it.contains("history-data are deferred to the next plan")),
         "{restarting:#?}"
     );
     assert!(!restarting.steps.contains_key(&id("update/StatefulSet/tsdb/history-data")));
@@ -211,9 +216,9 @@ fn starting_replacement_is_not_replaced() {
     });
     assert!(!deletion(&starting) && starting.refusals.is_empty(), "{starting:#?}");
     assert!(
-        starting.notes.iter().any(|note| note.contains("an empty member is starting")),
+        starting.note_lines().iter().any(|note| note.contains("an empty member is starting")),
         "{:?}",
-        starting.notes
+        starting.note_lines()
     );
 }
 
@@ -281,7 +286,7 @@ fn new_member_is_replaceable_only_after_running() {
         annotations.as_object_mut().unwrap().remove("tsinfra.dev/member-id");
     });
     assert!(!deletion(&newcomer) && newcomer.refusals.is_empty(), "{newcomer:#?}");
-    assert!(newcomer.notes.iter().any(|note| note.contains("an empty member is starting")));
+    assert!(newcomer.note_lines().iter().any(|note| note.contains("an empty member is starting")));
 }
 
 #[test]
@@ -393,9 +398,9 @@ fn unjoined_config_node_is_recreated() {
     let force_removal = plan_with(&world, &wanted, PlanPurpose::Apply, &[], never_joined);
     let fix = "`tsinfra replace STACK history-config-2`";
     assert!(
-        force_removal.notes.iter().any(|note| note.contains(fix)),
+        force_removal.note_lines().iter().any(|note| note.contains(fix)),
         "{:#?}",
-        force_removal.notes
+        force_removal.note_lines()
     );
     let pod = within(Kind::Pod, "history-config-2").to_string();
     let recreated = plan_with(&world, &wanted, PlanPurpose::Apply, &[&pod], never_joined);

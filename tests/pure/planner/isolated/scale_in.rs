@@ -145,7 +145,11 @@ fn leftover_claim_requires_removed_member() {
         })
     };
     assert!(!deletion(&lost(2)));
-    assert!(lost(2).notes.iter().any(|note| note.contains(DEPARTING)), "{:#?}", lost(2).notes);
+    assert!(
+        lost(2).note_lines().iter().any(|note| note.contains(DEPARTING)),
+        "{:#?}",
+        lost(2).note_lines()
+    );
     // Removing a member without regions loses no data.
     let empty = lost(0);
     assert!(empty.steps[&id(&format!("delete/{}", claim()))].after.contains(&drain()));

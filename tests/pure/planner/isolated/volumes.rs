@@ -93,7 +93,7 @@ fn scaled_out(nodes: u8, volumes: &[(&str, &str)]) -> Stack {
 fn notes(scaled_out: &Stack) -> Vec<String> {
     let (world, _) = applied();
     world.add_prerequisites(&tsinfra::sandbox::Prerequisites::for_stack(scaled_out));
-    plan_edited(&world, scaled_out, PlanPurpose::Apply, |_| ()).notes
+    plan_edited(&world, scaled_out, PlanPurpose::Apply, |_| ()).note_lines()
 }
 
 /// The scheduler chooses among the free volumes, so the plan lists them. A first apply has no such note.
@@ -111,7 +111,11 @@ fn scale_out_lists_candidate_volumes() {
     assert_eq!(notes(&scaled_out(5, &two)), [one_each]);
     assert_eq!(notes(&scaled_out(3, &two[..1])), Vec::<String>::new());
     let first = plan_edited(&sandbox(), &scaled_out(4, &two), PlanPurpose::Apply, |_| ());
-    assert!(first.notes.iter().all(|note| !note.contains("bind to")), "{:?}", first.notes);
+    assert!(
+        first.note_lines().iter().all(|note| !note.contains("bind to")),
+        "{:?}",
+        first.note_lines()
+    );
 }
 
 #[test]

@@ -80,7 +80,7 @@ impl Case {
                 prop_assert!(
                     has_note(&plan, "Warning: cluster.db is at risk"),
                     "{:#?}",
-                    plan.notes
+                    plan.note_lines()
                 );
                 needed_consent = true;
             }

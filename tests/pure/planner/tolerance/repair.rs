@@ -45,9 +45,9 @@ fn without_spread_colocation_is_only_reported() {
             let world = loaded(&stack, nodes, zones);
             let (plan, seen) = (plan(&world, &stack), surveyed(&world, &stack));
             assert!(
-                plan.is_empty() && plan.notes.iter().any(|it| it.contains(key)),
+                plan.is_empty() && plan.note_lines().iter().any(|it| it.contains(key)),
                 "{:?}",
-                plan.notes
+                plan.note_lines()
             );
             let status = render::status::text(
                 &seen.stack,
@@ -67,7 +67,10 @@ fn moves_wait_for_restarts_and_for_members_that_are_down() {
     let world = loaded(&stack, 6, 3);
     let newer = with_members(&TDENGINE.replace("3.3.6.13", "3.3.6.14"), 5, "spread = \"zone\"");
     let upgrade = apply_all(&world, &newer);
-    assert!(moves(&upgrade) == 0 && upgrade.notes.iter().any(|it| it.contains("in a later plan")));
+    assert!(
+        moves(&upgrade) == 0
+            && upgrade.note_lines().iter().any(|it| it.contains("in a later plan"))
+    );
     assert!(moves(&plan(&world, &newer)) > 0);
     let pod = within(Kind::Pod, "db-data-4");
     world.modify_cluster(|cluster| cluster.crash(&pod, Duration::from_secs(3600)));
@@ -84,5 +87,9 @@ fn moves_wait_for_the_repair_of_an_unclean_stop() {
     rest(&world, 200);
     let plan = plan(&world, &stack);
     assert!(moves(&plan) == 0 && plan.refusals.is_empty(), "{:?}", plan.refusals);
-    assert!(plan.notes.iter().any(|it| it.contains("A move could lose rows")), "{:?}", plan.notes);
+    assert!(
+        plan.note_lines().iter().any(|it| it.contains("A move could lose rows")),
+        "{:?}",
+        plan.note_lines()
+    );
 }

@@ -18,7 +18,7 @@ fn with_temporary_volumes(engine: &str) -> Site {
 }
 
 fn has_note(plan: &Plan, words: &str) -> bool {
-    plan.notes.iter().any(|note| note.contains(words))
+    plan.note_lines().iter().any(|note| note.contains(words))
 }
 
 fn first_plan(site: &Site, command: Command) -> Plan {

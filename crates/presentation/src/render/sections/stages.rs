@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use tsinfra_model::k8s::object::Kind;
 use tsinfra_model::plan::bounds::Bounds;
+use tsinfra_model::plan::note::{Note, Severity};
 use tsinfra_model::plan::policy::StepKind;
 use tsinfra_model::plan::{ChangeOperation, Plan};
 
@@ -36,8 +37,8 @@ pub(crate) fn outlines(plan: &Plan, is_full: bool) -> Vec<StageOutline> {
         }
 
         // The approval covers the stage, so its warnings cannot wait until it starts.
-        let warnings = stage.notes.iter().filter(|note| note.starts_with("Warning: "));
-        lines.extend(warnings.filter(|note| printed.insert(note)).cloned());
+        let warnings = stage.notes.iter().filter(|note| note.severity == Severity::Warning);
+        lines.extend(warnings.filter(|note| printed.insert(note)).map(Note::to_string));
 
         for refusal in &stage.refusals {
             lines.push(format!(

@@ -7,6 +7,7 @@ use tsinfra_model::backup::pins;
 use tsinfra_model::backup::summary::BackupFlag;
 use tsinfra_model::k8s::object::{ANNOTATION_SCHEDULES, ObjectKey};
 use tsinfra_model::plan::ChangeOperation;
+use tsinfra_model::plan::note::Note;
 use tsinfra_model::plan::policy::STORED_KEY;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::stack::BackupSpec;
@@ -55,8 +56,8 @@ pub fn report(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
         let Some(backup) = declared_for(input, cluster.name, name) else { continue };
         let (address, repository) = (backup.address(), backup.repository.title());
         if before.repository != repository {
-            found.note(format!(
-                "Warning: `repository` of {address} changes from {} to {repository}. The earlier \
+            found.warn(format!(
+                "`repository` of {address} changes from {} to {repository}. The earlier \
                  backups stay in the old repository, where tsinfra no longer lists, verifies or \
                  deletes them.",
                 before.repository
@@ -66,13 +67,13 @@ pub fn report(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
             let change =
                 format!("`keep` of {address} changes from ({}) to ({}).", before.keep, backup.keep);
             found.note(if ids.is_empty() {
-                format!("{change} The next backup deletes no backup.")
+                Note::info(format!("{change} The next backup deletes no backup."))
             } else {
-                format!(
-                    "Warning: data loss. {change} The next backup deletes {}: {}.",
+                Note::warning(format!(
+                    "data loss. {change} The next backup deletes {}: {}.",
                     count(ids.len(), "backup"),
                     ids.join(", ")
-                )
+                ))
             });
         }
     }
@@ -112,10 +113,10 @@ pub fn check_removed(
     for (name, record) in recorded.filter(|(name, _)| declared_for(input, cluster, name).is_none())
     {
         let consent = format!("backup.{name}");
-        found.note_for(
+        found.warn_for(
             at_risk,
             format!(
-                "Warning: this plan takes no backup of {address}, because the stack no longer \
+                "this plan takes no backup of {address}, because the stack no longer \
                  declares {consent} for it. Any earlier backups stay in {}.",
                 record.repository
             ),

@@ -9,6 +9,7 @@ use tsinfra_model::backup::summary::BackupSummary;
 use tsinfra_model::diagnosis::claim::ClaimDiagnosis;
 use tsinfra_model::diagnosis::member::{MemberAvailability, MemberCondition};
 use tsinfra_model::k8s::object::ObjectKey;
+use tsinfra_model::plan::note::Note;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::stack::BackupSpec;
 use tsinfra_model::wording::approximate_duration;
@@ -210,39 +211,39 @@ fn is_upgrade_blocking_backup(cluster: &ClusterModel<'_>) -> bool {
         && topology.is_some_and(|topology| topology.unknown.contains_key(&TopologyPart::Databases))
 }
 
-fn describe_age(input: &PlanInput<'_>, backup: &BackupSpec, known: &KnownBackups) -> String {
+fn describe_age(input: &PlanInput<'_>, backup: &BackupSpec, known: &KnownBackups) -> Note {
     let age = |backup: &BackupSummary| approximate_duration(known.age_seconds(backup));
     let (cluster, address) = (input.stack.cluster_address(&backup.cluster), backup.address());
     let drill = format!("To verify it, run `tsinfra drill STACK {}`.", backup.name);
     if let Some(problem) = &known.problem {
-        return format!(
-            "Warning: the backups of {cluster} in {address} may not restore, which risks data \
+        return Note::warning(format!(
+            "the backups of {cluster} in {address} may not restore, which risks data \
              loss: {problem}. Run `tsinfra status STACK` for the next step."
-        );
+        ));
     }
     match (known.newest(), known.newest_verified()) {
-        (None, _) => format!(
-            "Warning: {address} has no backup of {cluster}. To take one, run `tsinfra backup \
+        (None, _) => Note::warning(format!(
+            "{address} has no backup of {cluster}. To take one, run `tsinfra backup \
              STACK {}`.",
             backup.name
-        ),
-        (Some(newest), None) => format!(
-            "Warning: no backup of {cluster} in {address} is verified. The age of the newest is \
+        )),
+        (Some(newest), None) => Note::warning(format!(
+            "no backup of {cluster} in {address} is verified. The age of the newest is \
              {}. {drill}",
             age(newest)
-        ),
-        (Some(newest), Some(verified)) if newest == verified => format!(
+        )),
+        (Some(newest), Some(verified)) if newest == verified => Note::info(format!(
             "The last verified backup of {cluster} is {}. Its age is {}.",
             verified.id,
             age(verified)
-        ),
-        (Some(newest), Some(verified)) => format!(
+        )),
+        (Some(newest), Some(verified)) => Note::info(format!(
             "The last verified backup of {cluster} is {}. Its age is {}. The age of the newest \
              backup is {}. {drill}",
             verified.id,
             age(verified),
             age(newest)
-        ),
+        )),
     }
 }
 

@@ -75,10 +75,10 @@ pub fn report_renewal(input: &PlanInput<'_>) -> Findings {
         let Some(key) = desired::key(input.stack, cluster.declared) else { continue };
         if is_down_after_expiry(input, cluster.name) {
             found.merge(refuse_upgrade(cluster));
-            found.note_for(
+            found.warn_for(
                 cluster.sets(),
                 format!(
-                    "Warning: the members of {} have expired certificates, and the database does \
+                    "the members of {} have expired certificates, and the database does \
                      not respond. This plan restarts all those members at once with new \
                      certificates. The downtime lasts until a majority has recovered.",
                     cluster.address

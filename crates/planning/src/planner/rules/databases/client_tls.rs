@@ -5,6 +5,7 @@ use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::k8s::views::PodView;
 use tsinfra_model::observed::certificates::served::ServedCertificate;
 use tsinfra_model::plan::fix::KubectlCall;
+use tsinfra_model::plan::note::Note;
 use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::rule::Rule;
 
@@ -77,47 +78,47 @@ fn client_notes(
     input: &PlanInput<'_>,
     cluster: &ClusterModel<'_>,
     served: &[Option<ServedCertificate>],
-) -> Vec<String> {
+) -> Vec<Note> {
     let address = &cluster.address;
     let url = cluster.declared.url.as_deref();
     let is_https = url.is_some_and(|url| url.to_ascii_lowercase().starts_with("https:"));
     let mut notes = Vec::new();
     let Some(secret) = mount::mounted_key(input.stack, cluster.declared) else {
         if served.iter().any(Option::is_some) {
-            notes.push(format!(
-                "Warning: this plan disables TLS for {address}. Each restarted member rejects \
+            notes.push(Note::warning(format!(
+                "this plan disables TLS for {address}. Each restarted member rejects \
                  clients that use TLS, which causes downtime for those clients. Passwords and \
                  data then cross the network unencrypted."
-            ));
+            )));
             notes.extend(is_https.then(|| {
-                "If `connect.url` leads directly to the members, change it to `http://` before you \
-                 apply."
-                    .to_owned()
+                Note::info("If `connect.url` leads directly to the members, change it to `http://` before you \
+                 apply.")
             }));
         }
         return notes;
     };
     let trust = format!("trust the CA certificate (`ca.crt`) of Secret `{}`", secret.name);
     if served.is_empty() {
-        notes.push(format!("{address} rejects clients without TLS. Clients must {trust}."));
+        notes.push(Note::info(format!(
+            "{address} rejects clients without TLS. Clients must {trust}."
+        )));
     } else if served.contains(&None) {
-        notes.push(format!(
-            "Warning: this plan enables TLS for {address}. Each restarted member rejects clients \
+        notes.push(Note::warning(format!(
+            "this plan enables TLS for {address}. Each restarted member rejects clients \
              without TLS on its client port and its REST port, which causes downtime for those \
              clients. Clients must enable TLS and {trust}."
-        ));
+        )));
         notes.extend((is_https && cluster.outage.is_some()).then(|| {
-            "tsinfra sends nothing unencrypted to an `https://` URL, and reaches members without \
+            Note::info("tsinfra sends nothing unencrypted to an `https://` URL, and reaches members without \
              TLS through port forwarding. If you cannot forward ports, keep `http://` in \
-             `connect.url` until this apply is complete."
-                .to_owned()
+             `connect.url` until this apply is complete.")
         }));
     } else if served.iter().flatten().any(|certificate| certificate.secret != secret.name) {
-        notes.push(format!(
-            "Warning: this plan moves {address} to the certificate in a different Secret. To \
+        notes.push(Note::warning(format!(
+            "this plan moves {address} to the certificate in a different Secret. To \
              avoid downtime, clients must {trust}, and keep trusting the previous CA until the \
              last member has restarted."
-        ));
+        )));
     }
     notes
 }
@@ -150,10 +151,10 @@ fn check_settings(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings
             || templates.is_empty() && input.observed.stored_cluster_id(cluster.name).is_some();
         let reason = format!("setting `{name}` does not encrypt traffic: {}", unsupported.reason);
         if is_existing || declared.image.repository.is_some() {
-            found.note_for(
+            found.warn_for(
                 cluster.sets(),
                 format!(
-                    "Warning: {address}: {reason}. Remove the setting, unless your image is an \
+                    "{address}: {reason}. Remove the setting, unless your image is an \
                      edition that supports TLS."
                 ),
             );

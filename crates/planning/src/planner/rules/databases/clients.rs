@@ -73,8 +73,8 @@ pub fn warn_outputs(input: &PlanInput<'_>) -> Findings {
         let original = stack.renames.original_address(&address);
         let host = names::client_host(original.name(), &stack.namespace, &stack.cluster_domain);
         if host != *output {
-            found.note(format!(
-                "Warning: a module outputs {output} as the host of {address}, but the cluster's \
+            found.warn(format!(
+                "a module outputs {output} as the host of {address}, but the cluster's \
                  Service is {host}. Outputs do not follow a rename or --namespace. Replace the \
                  output with that host."
             ));
@@ -90,11 +90,11 @@ pub fn warn_new_network_policy(input: &PlanInput<'_>, cluster: &ClusterModel<'_>
         && cluster.pools.iter().any(|pool| pool.live.is_some())
     {
         let warning = format!(
-            "Warning: the new NetworkPolicy causes downtime for every client of {} that \
+            "the new NetworkPolicy causes downtime for every client of {} that \
              `network_policy.clients` does not list. Check the list before you apply.",
             cluster.address
         );
-        found.note_for([&key], warning);
+        found.warn_for([&key], warning);
     }
     found
 }
@@ -107,7 +107,7 @@ pub fn warn_unreadable_metrics(_: &PlanInput<'_>, cluster: &ClusterModel<'_>) ->
     if discovery == Some(Discovery::PodMonitor)
         && let Some(limitation) = cluster.declared.metrics_limitation()
     {
-        found.note_for(cluster.sets(), format!("Warning: in {}, {limitation}", cluster.address));
+        found.warn_for(cluster.sets(), format!("in {}, {limitation}", cluster.address));
     }
     found
 }

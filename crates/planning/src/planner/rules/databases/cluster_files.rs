@@ -8,6 +8,7 @@ use tsinfra_model::backup::cache::KnownBackups;
 use tsinfra_model::backup::scratch;
 use tsinfra_model::backup::task::{FileRestore, FileSources, PoolAddresses, RestoreTarget};
 use tsinfra_model::plan::Plan;
+use tsinfra_model::plan::note::Note;
 use tsinfra_model::stack::backup::BackupMethod;
 use tsinfra_model::stack::recorded_cluster::RecordedCluster;
 use tsinfra_model::stack::{BackupAt, BackupSpec, RestoreSource};
@@ -89,12 +90,12 @@ fn unknown_release(engine: &dyn ClusterFiles, version: &str) -> String {
     format!("tsinfra knows the files of {}.x, but not those of {version}", engine.series())
 }
 
-fn slices_warning(backup: &BackupSpec, obstacle: &str) -> String {
-    format!(
-        "Warning: {} exports slices instead of files, because {obstacle}. Slices are much slower, \
+fn slices_warning(backup: &BackupSpec, obstacle: &str) -> Note {
+    Note::warning(format!(
+        "{} exports slices instead of files, because {obstacle}. Slices are much slower, \
          and lack the users' passwords.",
         backup.address()
-    )
+    ))
 }
 
 /// Returns the members of each pool, up to the first ordinal that the database does not list.
@@ -235,10 +236,10 @@ fn warn_vgroup_counts(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Find
         if let Some(declared) = declared
             && declared != actual
         {
-            found.note_for(
+            found.warn_for(
                 cluster.sets(),
                 format!(
-                    "Warning: the backup's data files give database `{name}` {}, but the stack \
+                    "the backup's data files give database `{name}` {}, but the stack \
                      sets {declared}. Later plans are refused until you set `vgroups = {actual}`.",
                     count(actual as usize, "vgroup")
                 ),

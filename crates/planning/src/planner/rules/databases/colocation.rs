@@ -2,6 +2,7 @@
 //! zones without `--consent`.
 
 use db_engine::placement::separation_loss::{FailureDomain, SeparationLoss};
+use tsinfra_model::plan::note::Note;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::stack::Stack;
 use tsinfra_model::wording::{capitalized, count, summarize_names};
@@ -141,7 +142,7 @@ impl<'a> Colocation<'a> {
         };
         self.note(
             &mut found,
-            format!("{skipped} because of the {reason}. To resolve this, {help}."),
+            Note::info(format!("{skipped} because of the {reason}. To resolve this, {help}.")),
         );
         (false, found)
     }
@@ -163,7 +164,7 @@ impl<'a> Colocation<'a> {
         );
         if given == consents.len() {
             let cluster = &self.cluster.address;
-            self.note(found, format!("Warning: {cluster} is at {reason}."));
+            self.note(found, Note::warning(format!("{cluster} is at {reason}.")));
             return Ok(());
         }
         let help = format!("{fix}, or accept the risk with {}", consent_flags(&consents));
@@ -188,7 +189,7 @@ impl<'a> Colocation<'a> {
     }
 
     /// Adds a note that stays in any partial plan that includes the cluster's StatefulSets.
-    fn note(&self, found: &mut Findings, text: String) {
+    fn note(&self, found: &mut Findings, text: Note) {
         let live = self.cluster.roster.stateful_sets().map(|(set, _)| set);
         found.note_for(self.cluster.sets().chain(live), text);
     }

@@ -183,7 +183,7 @@ pub fn warn(cluster: &ClusterModel<'_>, spec: &ClusterSpec, topology: &Topology)
     let mut found = Findings::default();
     let (engine, cluster_address) = (cluster.engine, &cluster.address);
     for warning in engine.warnings(spec, topology) {
-        found.note(format!("Warning: {cluster_address}: {warning}"));
+        found.warn(format!("{cluster_address}: {warning}"));
     }
     for pool in cluster.pools_by_name() {
         let address = &pool.address;
@@ -193,8 +193,8 @@ pub fn warn(cluster: &ClusterModel<'_>, spec: &ClusterSpec, topology: &Topology)
             .keys()
             .filter(|name| engine.is_global_setting(&spec.version, name))
         {
-            found.note(format!(
-                "Warning: `{name}` is a global setting, so changing it in {address} has no \
+            found.warn(format!(
+                "`{name}` is a global setting, so changing it in {address} has no \
                  effect. Move the setting to `settings` in {cluster_address}.{}.",
                 cluster.declared.engine.as_str()
             ));

@@ -116,7 +116,7 @@ fn check_fewer_replicas(
         Rule::Consent,
         RefusalDraft::new(&reason, help),
     ) {
-        found.note(format!("Warning: {reason}."));
+        found.warn(format!("{reason}."));
     }
 }
 
@@ -128,11 +128,11 @@ pub fn warn_weaker_durability(draft: &PlanDraft) -> Findings {
             && let Some(object) = step.action.object()
         {
             let text = format!(
-                "Warning: risk of data loss. After this plan, the members of `{}` acknowledge \
+                "risk of data loss. After this plan, the members of `{}` acknowledge \
                  writes before they are on disk, so a crash or a power cut can lose those rows.",
                 object.name
             );
-            found.note_for([object], text);
+            found.warn_for([object], text);
         }
     }
     found

@@ -2,6 +2,7 @@
 
 use tsinfra_model::backup::cache::KnownBackups;
 use tsinfra_model::backup::job;
+use tsinfra_model::plan::note::Note;
 use tsinfra_model::stack::{BackupSpec, DatabaseRestore, RestoreSource};
 use tsinfra_model::wording::{approximate_duration, bytes};
 
@@ -45,7 +46,7 @@ pub fn of_restore(
 
 /// Returns the notes about a drill of the backup `id`. The plans of a drill cannot estimate its
 /// restore, because their temporary stack declares no backup.
-pub fn of_drill(known: &KnownBackups, backup: &BackupSpec, id: &str) -> Vec<String> {
+pub fn of_drill(known: &KnownBackups, backup: &BackupSpec, id: &str) -> Vec<Note> {
     let seconds = restore_seconds(known, Some(id));
     report(seconds, "The restore", "the last drill", backup.drill.is_some()).findings.notes
 }
@@ -70,12 +71,12 @@ fn report(seconds: Option<u64>, subject: &str, basis: &str, is_scheduled: bool) 
             (job::DEADLINE_SECONDS, "A Job")
         };
         findings.note(if seconds > limit {
-            format!(
-                "Warning: the time limit may be exceeded. {estimate} {of} ends after {}.",
+            Note::warning(format!(
+                "the time limit may be exceeded. {estimate} {of} ends after {}.",
                 approximate_duration(limit)
-            )
+            ))
         } else {
-            estimate
+            Note::info(estimate)
         });
     }
     Checked { value: seconds, findings }

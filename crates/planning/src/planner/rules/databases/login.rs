@@ -54,8 +54,8 @@ pub fn warn(input: &PlanInput<'_>) -> Findings {
     let mut found = Findings::default();
     for cluster in input.stack.clusters.values() {
         for (name, _) in cluster.literal_secrets() {
-            found.note(format!(
-                "Warning: setting `{name}` in {} appears to be a secret. The setting's value is \
+            found.warn(format!(
+                "setting `{name}` in {} appears to be a secret. The setting's value is \
                  stored as plain text in saved plans and in Kubernetes objects. Store the value \
                  in a Secret, and use `{{ secret = \"NAME\", key = \"KEY\" }}` instead.",
                 input.stack.cluster_address(&cluster.name)
@@ -65,7 +65,7 @@ pub fn warn(input: &PlanInput<'_>) -> Findings {
     // The copy of a drill has no clients.
     exposed_default_passwords(input.stack)
         .filter(|_| !input.operation.is_drill())
-        .for_each(|warning| found.note(format!("Warning: {warning}")));
+        .for_each(|warning| found.warn(format!("{warning}")));
     found
 }
 
@@ -155,8 +155,8 @@ pub fn warn_collector_login(_: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Fi
     if is_changing && let Some(collector) = cluster.declared.collector() {
         let title = collector.title;
         let address = &cluster.address;
-        found.note(format!(
-            "Warning: {title} in {address} keeps the old password, so its metrics stop. Run \
+        found.warn(format!(
+            "{title} in {address} keeps the old password, so its metrics stop. Run \
              `tsinfra restart STACK {address}` after this apply."
         ));
     }
@@ -187,8 +187,8 @@ pub fn warn_cached_login(input: &PlanInput<'_>, changes: &Changes) -> Findings {
         let longest: Option<u64> = pods.map(|(_, pod)| seconds(&pod.value)).max();
         if let Some(longest) = longest.filter(|longest| *longest > cache.short_seconds) {
             let address = &cluster.address;
-            found.note(format!(
-                "Warning: the REST service of {address} accepts the old password for up to \
+            found.warn(format!(
+                "the REST service of {address} accepts the old password for up to \
                  {longest} seconds after the change (`{}`). To reject the old password sooner, \
                  run `tsinfra restart STACK {address}` after this apply.",
                 cache.name

@@ -45,15 +45,15 @@ pub fn warn_no_backups(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Fin
     let running = cluster.topology.map(|topology| &topology.version);
     let current = running.or(cluster.state.map(|state| &state.version));
     if current.is_some_and(|from| !from.is_empty() && check_backups(cluster, from).is_ok()) {
-        found.note(format!(
-            "Warning: this upgrade leaves {address} without backups, which risks data loss: \
+        found.warn(format!(
+            "this upgrade leaves {address} without backups, which risks data loss: \
              {reason}. Before you upgrade, set up backups with the database's own tools."
         ));
         return found;
     }
     for backup in input.stack.backups.values().filter(|backup| backup.cluster == cluster.name) {
         let backup = backup.address();
-        found.note(format!("Warning: {backup} takes no backups: {reason}. Instead, {help}."));
+        found.warn(format!("{backup} takes no backups: {reason}. Instead, {help}."));
     }
     found
 }
@@ -67,7 +67,7 @@ pub fn warn_unchecked_upgrade(input: &PlanInput<'_>, cluster: &ClusterModel<'_>)
         && let Err(UpgradeError::NeedsPreparation(Unsupported { reason, help, .. })) =
             cluster.engine.check_upgrade(from, to, None)
     {
-        found.note(format!("Warning: {}: {reason}. To be safe, {help}.", cluster.address));
+        found.warn(format!("{}: {reason}. To be safe, {help}.", cluster.address));
     }
     found
 }

@@ -22,7 +22,7 @@ pub fn check(input: &PlanInput<'_>, changes: &Changes) -> Findings {
         refuse_unusable(input, &mut found, cluster);
         let newer = newer_than_table(input, changes, cluster);
         for warning in newer.into_iter().chain(variable_warnings(cluster)) {
-            found.note(format!("Warning: {}: {warning}", cluster.address));
+            found.warn(format!("{}: {warning}", cluster.address));
         }
     }
     found

@@ -8,6 +8,7 @@ use db_engine::engine::{LagSource, Topology, host};
 use db_engine::replication::{UNDETECTED_STALLS, UNMETERED_WAIT};
 use tsinfra_model::observed::replication::{durability, lag_source};
 use tsinfra_model::plan::fix::Subcommand;
+use tsinfra_model::plan::note::Note;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::step::{Step, StepId};
 use tsinfra_model::wording::summarize_names;
@@ -36,10 +37,10 @@ pub fn check(input: &PlanInput<'_>, draft: &PlanDraft) -> Findings {
         if reports_cluster {
             let warnings =
                 engine.warnings(&members::spec(input.stack, cluster.declared)).into_iter();
-            notes.extend(warnings.map(|warning| format!("Warning: in {address}, {warning}")));
+            notes.extend(warnings.map(|warning| Note::warning(format!("in {address}, {warning}"))));
             notes.extend(implicit_async_warning(cluster));
         }
-        notes.extend(unmetered_note(input, draft, cluster));
+        notes.extend(unmetered_note(input, draft, cluster).map(Note::info));
         notes.extend(
             check_unclean_stops(input, &mut found, draft, cluster).filter(|_| reports_cluster),
         );
@@ -60,12 +61,12 @@ pub fn warn_always_async(input: &PlanInput<'_>, changes: &Changes) -> Findings {
             continue;
         }
         let text = format!(
-            "Warning: possible data loss. {} acknowledges time-series rows before they are on disk, \
+            "possible data loss. {} acknowledges time-series rows before they are on disk, \
              so a power failure can lose them. Give the members independent power supplies, and set \
              `durability = \"async\"` to accept the risk.",
             cluster.address
         );
-        found.note_for(cluster.sets(), text);
+        found.warn_for(cluster.sets(), text);
     }
     found
 }
@@ -82,7 +83,7 @@ pub fn steps_of<'a>(
 
 /// Returns a data loss warning if an existing cluster uses asynchronous durability and the stack
 /// does not set that explicitly.
-fn implicit_async_warning(cluster: &ClusterModel<'_>) -> Option<String> {
+fn implicit_async_warning(cluster: &ClusterModel<'_>) -> Option<Note> {
     let setting = cluster.engine.info().durability_setting?;
     let declared = cluster.declared;
     let is_chosen = |pool: &PoolModel<'_>| {
@@ -96,12 +97,12 @@ fn implicit_async_warning(cluster: &ClusterModel<'_>) -> Option<String> {
             && lag_source(&cluster.database, template) != LagSource::Synchronous
     });
     is_async.then(|| {
-        format!(
-            "Warning: possible data loss. {} acknowledges writes before they are on disk, so a \
+        Note::warning(format!(
+            "possible data loss. {} acknowledges writes before they are on disk, so a \
              power failure or a killed process can lose rows. Set `durability = \"sync\"`, which \
              restarts its DataNodes, or set `durability = \"async\"` to accept the risk.",
             cluster.address
-        )
+        ))
     })
 }
 
@@ -134,7 +135,7 @@ fn check_unclean_stops(
     found: &mut Findings,
     draft: &PlanDraft,
     cluster: &ClusterModel<'_>,
-) -> Option<String> {
+) -> Option<Note> {
     let damaged = unrepaired(input.observed, &cluster.database);
     let topology = cluster.topology.filter(|_| !damaged.is_empty())?;
     let steps = steps_of(draft, cluster);
@@ -147,10 +148,10 @@ fn check_unclean_stops(
     let used: Vec<&str> = all.iter().copied().filter(|pod| sources.contains(pod)).collect();
     let describe = |pods: &[&str]| describe_unrepaired(input.observed, &cluster.database, pods);
     if used.is_empty() {
-        return Some(format!(
-            "Warning: possible data loss. {}. Run `tsinfra repair STACK`.",
+        return Some(Note::warning(format!(
+            "possible data loss. {}. Run `tsinfra repair STACK`.",
             describe(&all)
-        ));
+        )));
     }
     let address = &cluster.address;
     let consent = format!("{address}.unclean-stop");
@@ -170,7 +171,7 @@ fn check_unclean_stops(
     let refusal = RefusalDraft::new(format!("possible data loss: {problem}"), help)
         .with_fixes(stopped.map(restore_pool).into_iter().chain([Subcommand::Repair]));
     let is_accepted = found.require_consent(input, &consent, address, Rule::UncleanStop, refusal);
-    is_accepted.then(|| format!("Warning: possible data loss. {problem}."))
+    is_accepted.then(|| Note::warning(format!("possible data loss. {problem}.")))
 }
 
 /// The statements that copy every row of some members' region groups to every replica.

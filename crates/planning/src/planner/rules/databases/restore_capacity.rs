@@ -34,8 +34,8 @@ pub(super) fn check(
         return Err(shortage.into());
     }
     let Unsupported { reason, help, .. } = shortage;
-    found.note(format!(
-        "Warning: risk of data loss. The restore creates one replica instead of {replicas}, \
+    found.warn(format!(
+        "risk of data loss. The restore creates one replica instead of {replicas}, \
          because {reason}. To get all replicas, first {help}."
     ));
     Ok(())

@@ -8,6 +8,7 @@ use tsinfra_model::backup::contents::{BackupLookup, BackupMismatch};
 use tsinfra_model::backup::format_time;
 use tsinfra_model::backup::summary::{BackupFlag, BackupSummary};
 use tsinfra_model::backup::task::{FileRestore, RestoreTarget};
+use tsinfra_model::plan::note::Note;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::stack::{Cluster, DatabaseRestore, RestorePurpose, RestoreSource};
 use tsinfra_model::wording::{approximate_duration, bytes, escape_untrusted, summarize_names};
@@ -85,10 +86,10 @@ pub fn check_key(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings 
                     "wait until the PVCs are gone, and apply again",
                 );
             } else if restores::record(input, cluster.name, "").is_none() {
-                found.note_for(
+                found.warn_for(
                     cluster.sets(),
                     format!(
-                        "Warning: `restore` has no effect on {address}, because the cluster has a \
+                        "`restore` has no effect on {address}, because the cluster has a \
                          StatefulSet or a PVC. Remove the key. To return to a backup, declare a \
                          second cluster with that key, and keep this one until the restore is \
                          verified."
@@ -111,10 +112,10 @@ fn warn_empty_start(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findin
     {
         if let Some(newest) = KnownBackups::read(input.stack, input.observed, backup).all.last() {
             let (address, name) = (&cluster.address, backup.address());
-            found.note_for(
+            found.warn_for(
                 cluster.sets(),
                 format!(
-                    "Warning: {address} starts empty, although {name} has backups, such as {}. To \
+                    "{address} starts empty, although {name} has backups, such as {}. To \
                      restore one, add `restore = {{ from = \"{name}\" }}` to the cluster.",
                     newest.id
                 ),
@@ -143,10 +144,10 @@ pub fn check_cluster(
         };
         let pairs = protections(original.declared).into_iter().zip(protections(cluster.declared));
         for ((key, _), _) in pairs.filter(|((_, before), (_, after))| *before && !after) {
-            found.note_for(
+            found.warn_for(
                 cluster.sets(),
                 format!(
-                    "Warning: {} gets the data of {}, but does not set `{key}` as that cluster \
+                    "{} gets the data of {}, but does not set `{key}` as that cluster \
                      does.",
                     cluster.address, original.address
                 ),
@@ -321,25 +322,25 @@ fn describe(
     facts.push(backup.verified.map_or("not verified".to_owned(), |drill| {
         format!("verified at {}", format_time(drill.time))
     }));
-    let mut note = |text: String| found.note_for(cluster.sets(), text);
-    note(format!("The restore uses backup {id}: {}.", facts.join(", ")));
+    let mut note = |note: Note| found.note_for(cluster.sets(), note);
+    note(Note::info(format!("The restore uses backup {id}: {}.", facts.join(", "))));
     let flaws = [
         (BackupFlag::Damaged, "an earlier restore has found it damaged"),
         (BackupFlag::Incomplete, "it lacks the rows of some tables"),
         (BackupFlag::Degraded, "a member was down, so it lacks any rows that only that member had"),
     ];
     for (_, flaw) in flaws.into_iter().filter(|(flag, _)| backup.has(*flag)) {
-        note(format!("Warning: backup {id} risks data loss, because {flaw}."));
+        note(Note::warning(format!("backup {id} risks data loss, because {flaw}.")));
     }
     if backup.has(BackupFlag::BeforeRestore) {
-        note(format!("Backup {id} has the rows that an earlier restore has replaced."));
+        note(Note::info(format!("Backup {id} has the rows that an earlier restore has replaced.")));
     }
     if !skipped.is_empty() {
         let ids = summarize_names(&Vec::from_iter(skipped.iter().map(String::as_str)));
-        note(format!(
-            "Warning: data loss. The restore lacks the rows of newer backups, which are damaged: \
+        note(Note::warning(format!(
+            "data loss. The restore lacks the rows of newer backups, which are damaged: \
              {ids}."
-        ));
+        )));
     }
 }
 
@@ -353,26 +354,29 @@ fn describe_gaps(
     const DAY_SECONDS: i64 = 86_400;
     let mut found = Findings::default();
     let Some(contents) = restores::found_backup(input, cluster.name) else { return found };
-    let mut note = |text: String| found.note_for(cluster.sets(), text);
+    let mut note = |note: Note| found.note_for(cluster.sets(), note);
     let users = cluster.declared.users.keys().cloned().collect();
     let omitted = contents.omitted.iter().filter(|omission| omission.needs_attention(&users));
     let omitted = Vec::from_iter(omitted.map(|omission| &omission.text));
     for omission in omitted.iter().take(OMISSIONS_SHOWN) {
-        note(format!("Warning: the restore does not bring back {}.", escape_untrusted(omission)));
+        note(Note::warning(format!(
+            "the restore does not bring back {}.",
+            escape_untrusted(omission)
+        )));
     }
     if omitted.len() > OMISSIONS_SHOWN {
-        note(format!("The result lists all {} omitted objects.", omitted.len()));
+        note(Note::info(format!("The result lists all {} omitted objects.", omitted.len())));
     }
     if let Some(part) = part
         && let Some(oldest) = contents.oldest_rows.get(&part.database)
         && part.from.is_some_and(|from| from.saturating_add(DAY_SECONDS) < *oldest)
     {
-        note(format!(
-            "Warning: the oldest row of `{}` in this backup is from {}, which is after --from. To \
+        note(Note::warning(format!(
+            "the oldest row of `{}` in this backup is from {}, which is after --from. To \
              try an older backup, use --at.",
             part.database,
             format_time(*oldest)
-        ));
+        )));
     }
     found
 }
@@ -397,8 +401,8 @@ fn describe_archive(
         ));
         let start = time.saturating_sub_unsigned(*ttl);
         if part.from.is_some_and(|from| from < start || part.to.is_none_or(|to| to > *time)) {
-            found.note(format!(
-                "Warning: backup {id} has only the rows from {} to {}. Other backups may have the \
+            found.warn(format!(
+                "backup {id} has only the rows from {} to {}. Other backups may have the \
                  rest of the time range. Choose one with --at.",
                 format_time(start),
                 format_time(*time)
@@ -479,15 +483,15 @@ fn target(
     let (is_whole, is_unfinished) =
         (part.from.is_none() && part.to.is_none(), is_recorded(input, cluster.name, name));
     if is_unfinished && found.use_consent(input, &restart) {
-        found.note(format!(
-            "Warning: data loss. The restore drops `{name}`, including any rows that clients \
+        found.warn(format!(
+            "data loss. The restore drops `{name}`, including any rows that clients \
              wrote there."
         ));
         return Ok(RestoreTarget::Restarted);
     }
     if is_whole && found.use_consent(input, &overwrite) {
-        found.note(format!(
-            "Warning: data loss. The backup's rows overwrite the rows of `{name}` that have the \
+        found.warn(format!(
+            "data loss. The backup's rows overwrite the rows of `{name}` that have the \
              same series and timestamp. Other rows stay, so the restore checks only that no row \
              is missing."
         ));

@@ -26,10 +26,10 @@ pub fn warn(input: &PlanInput<'_>, draft: &PlanDraft) -> Findings {
         });
         let names = Vec::from_iter(members.iter().map(|pod| pod.name.as_str()));
         if !names.is_empty() {
-            found.note_for(
+            found.warn_for(
                 cluster.sets(),
                 format!(
-                    "Warning: this plan stops {}, which ends the running backup or restore of {}. \
+                    "this plan stops {}, which ends the running backup or restore of {}. \
                      Wait until it has finished, or run it again afterwards.",
                     summarize_names(&names),
                     cluster.address

@@ -22,8 +22,8 @@ pub fn check(input: &PlanInput<'_>, changes: &Changes) -> Findings {
                 }
                 Some(SettingProblem::Ineffective(problem) | SettingProblem::Doubtful(problem)) => {
                     let Unsupported { reason, help, .. } = problem;
-                    let text = format!("Warning: {address}: {reason}. To correct this, {help}.");
-                    found.note_for([&pool.stateful_set], text);
+                    let text = format!("{address}: {reason}. To correct this, {help}.");
+                    found.warn_for([&pool.stateful_set], text);
                 }
                 None => {}
             }

@@ -62,7 +62,7 @@ pub fn check(input: &PlanInput<'_>, draft: &PlanDraft) -> Findings {
                 [concern.command],
             );
         } else {
-            found.note_for(cluster.sets(), format!("Warning: {}. {help}.", concern.problem));
+            found.warn_for(cluster.sets(), format!("{}. {help}.", concern.problem));
         }
     }
     found

@@ -127,7 +127,7 @@ impl UserCheck<'_> {
             }
             if let PasswordStatus::LoginFailed(why) = self.view.password(user) {
                 let subject = format!("the password of {}", self.address(user));
-                found.note(format!("Warning: tsinfra cannot check {subject}: {why}."));
+                found.warn(format!("tsinfra cannot check {subject}: {why}."));
             }
         }
         let removed = existing.accounts.keys().filter(|user| !declared.contains_key(*user));
@@ -171,10 +171,10 @@ impl UserCheck<'_> {
         };
         if !self.engine.rules().grants_need_database {
             let text = format!(
-                "Warning: {address} has access to database `{database}`, which does not exist yet. \
+                "{address} has access to database `{database}`, which does not exist yet. \
                  Check the name."
             );
-            found.note_for(cluster.sets(), text);
+            found.warn_for(cluster.sets(), text);
             return true;
         }
         found.block(
@@ -198,8 +198,8 @@ impl UserCheck<'_> {
         if !existing.accounts.contains_key(user) {
             let edition = cluster.topology.map(|topology| topology.edition.as_str());
             if let Err(unsupported) = self.engine.check_edition(edition) {
-                let text = format!("Warning: {address}: {}.", unsupported.reason);
-                found.note_for(cluster.sets(), text);
+                let text = format!("{address}: {}.", unsupported.reason);
+                found.warn_for(cluster.sets(), text);
             }
             return;
         }
@@ -217,7 +217,7 @@ impl UserCheck<'_> {
                 UserCondition::Lacks(_) => "fail if they need a revoked privilege",
                 UserCondition::Holds(_) | UserCondition::Absent => continue,
             };
-            found.note_for(cluster.sets(), format!("Warning: clients of {address} {consequence}."));
+            found.warn_for(cluster.sets(), format!("clients of {address} {consequence}."));
         }
     }
 }

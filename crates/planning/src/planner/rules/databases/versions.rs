@@ -94,7 +94,7 @@ pub fn check(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
     };
     let refusal = RefusalDraft::new(format!("{risks}: {details}"), help);
     if found.require_consent(input, &address.to_string(), address, rule, refusal) {
-        found.note(format!("Warning: {risks}. In {address}, {details}."));
+        found.warn(format!("{risks}. In {address}, {details}."));
     }
     found
 }
@@ -134,7 +134,7 @@ fn check_downgrade(input: &PlanInput<'_>, model: &ClusterModel<'_>) -> Findings 
     let refusal =
         with_tag_help(input, cluster, RefusalDraft::new(format!("{state}. {risk}"), help));
     if found.require_consent(input, &address.to_string(), address, Rule::Downgrade, refusal) {
-        found.note(format!("Warning: risk of data loss in {address}. {risk}."));
+        found.warn(format!("risk of data loss in {address}. {risk}."));
     }
     found
 }
@@ -151,7 +151,7 @@ pub fn check_version_changes(input: &PlanInput<'_>, model: &ClusterModel<'_>) ->
         && versions::planned_upgrade(input, model).is_some()
         && !versions::needs_full_restart(input, model.name)
     {
-        found.note_for(model.sets(), format!("Warning: {}: {warning}.", model.address));
+        found.warn_for(model.sets(), format!("{}: {warning}.", model.address));
     }
     let reported = model.topology.map(|topology| topology.version.as_str());
     if let Some(from) = reported.or_else(|| deployed_version(input, model)) {
@@ -171,13 +171,13 @@ fn warn_unready_members(input: &PlanInput<'_>, model: &ClusterModel<'_>) -> Find
     };
     if !names.is_empty() && versions::planned_upgrade(input, model).is_some_and(is_irreversible) {
         let text = format!(
-            "Warning: the upgrade of {} can stop halfway, and cannot be undone. These members are \
+            "the upgrade of {} can stop halfway, and cannot be undone. These members are \
              not ready: {}. Unless the new release fixes them, run `tsinfra status STACK` and \
              recover them first.",
             model.address,
             summarize_names(&names)
         );
-        found.note_for(model.sets(), text);
+        found.warn_for(model.sets(), text);
     }
     found
 }
@@ -215,7 +215,7 @@ pub fn check_upgrade(input: &PlanInput<'_>, cluster: &Cluster, from: &str) -> Fi
             let help = format!("{}. Then confirm with --consent {address}", unsupported.help);
             let refusal = RefusalDraft::new(&unsupported.reason, help);
             if found.require_consent(input, &address, &address, Rule::Upgrade, refusal) {
-                found.note(format!("Warning: {address}: {}.", unsupported.reason));
+                found.warn(format!("{address}: {}.", unsupported.reason));
             }
         }
     }
@@ -251,8 +251,8 @@ fn warn_tag_mismatch(input: &PlanInput<'_>, found: &mut Findings, cluster: &Clus
         found.use_consent(input, &versions::tag_consent(input, cluster));
         return;
     }
-    found.note(format!(
-        "Warning: `image.tag` in {} selects release {tagged}, but `version` is {}. The pods run \
+    found.warn(format!(
+        "`image.tag` in {} selects release {tagged}, but `version` is {}. The pods run \
          {tagged} with a configuration for {}. Set `image.tag` and `version` to the same release.",
         input.stack.cluster_address(&cluster.name),
         cluster.version,

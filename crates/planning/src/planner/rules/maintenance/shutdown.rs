@@ -110,7 +110,7 @@ pub fn require_consent(input: &PlanInput<'_>, cluster: &ClusterModel<'_>, why: &
     );
     let refusal = RefusalDraft::new(&problem, help);
     if found.require_consent(input, &consent, address, Rule::Stopped, refusal) {
-        found.note(format!("Warning: in {address}, {problem}."));
+        found.warn(format!("in {address}, {problem}."));
     }
     found
 }

@@ -7,6 +7,7 @@ use tsinfra_model::k8s::object::{LABEL_STOPPED, ObjectKey};
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::observed::shutdown::Shutdown;
 use tsinfra_model::plan::fix::Subcommand;
+use tsinfra_model::plan::note::Note;
 use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::selection::{Address, Selection};
@@ -64,7 +65,9 @@ pub fn hold_back(input: &PlanInput<'_>, mut plan: Plan) -> Plan {
             refusals.push(refusal(address, is_requested));
         } else {
             let state = describe(address, *shutdown);
-            plan.notes.push(format!("{state} This plan neither checks nor changes its database."));
+            plan.notes.push(Note::info(format!(
+                "{state} This plan neither checks nor changes its database."
+            )));
         }
     }
     // The other refusals of a changed cluster would only report that its database does not respond.

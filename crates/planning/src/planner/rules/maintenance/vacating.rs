@@ -327,7 +327,7 @@ fn require_consent(
     let help = format!("{fix}, or accept the risk with --consent {consent}");
     let (address, refusal) = (&resident.cluster.address, RefusalDraft::new(&reason, help));
     if found.require_consent(input, &consent, address, Rule::Placement, refusal) {
-        found.note(format!("Warning: {reason}."));
+        found.warn(format!("{reason}."));
         if resident.is_pinned && resident.cluster.declared.spread.is_some() {
             found.note(format!(
                 "The new volume ties {name} to that {place}. The next `apply` may therefore relax \

@@ -48,10 +48,10 @@ fn warn_unattended(input: &PlanInput<'_>) -> Findings {
     if nodes.peek().is_some()
         && nodes.all(|(_, node)| scheduling::rejection(template, &node.value).is_some())
     {
-        let warning = "Warning: no Kubernetes node accepts the pods of unattended runs, so no \
+        let warning = "no Kubernetes node accepts the pods of unattended runs, so no \
                        backups are taken and no repairs are made. Set `tolerations` or \
                        `node_selector` in `[jobs]`.";
-        found.note_for([&key], warning.to_owned());
+        found.warn_for([&key], warning.to_owned());
     }
     found
 }

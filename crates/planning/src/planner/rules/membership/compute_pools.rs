@@ -36,11 +36,11 @@ fn warn_last_endpoint(found: &mut Findings, cluster: &ClusterModel<'_>, pool: &P
     let [last] = serving.as_slice() else { return };
 
     let text = format!(
-        "Warning: risk of downtime. After this apply, only {} serves the clients of {}. Clients \
+        "risk of downtime. After this apply, only {} serves the clients of {}. Clients \
          cannot connect while that member is down or restarts.",
         last.key.name, cluster.address
     );
-    found.note_for([&pool.stateful_set], text);
+    found.warn_for([&pool.stateful_set], text);
 }
 
 fn warn_failing_queries(found: &mut Findings, cluster: &ClusterModel<'_>, pool: &PoolModel<'_>) {
@@ -53,9 +53,9 @@ fn warn_failing_queries(found: &mut Findings, cluster: &ClusterModel<'_>, pool: 
     };
 
     let text = format!(
-        "Warning: downtime. With `{name} = {value}`, queries fail while a member of {} is down. \
+        "downtime. With `{name} = {value}`, queries fail while a member of {} is down. \
          Under load, a member that leaves can also hang. If one does, delete its pod.",
         pool.address
     );
-    found.note_for([&pool.stateful_set], text);
+    found.warn_for([&pool.stateful_set], text);
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use db_engine::cluster::{Role, VolumeContent};
 use db_engine::engine::CountKind;
+use tsinfra_model::plan::note::Note;
 use tsinfra_model::stack::Tier;
 
 use crate::desired::spread::constraints::selected_zone;
@@ -38,19 +39,19 @@ fn is_new(pool: &PoolModel<'_>) -> bool {
     pool.live.is_none() && pool.members.iter().all(|member| member.claims.is_empty())
 }
 
-fn two_schema_replicas(cluster: &ClusterModel<'_>) -> Option<String> {
+fn two_schema_replicas(cluster: &ClusterModel<'_>) -> Option<Note> {
     let key = cluster.engine.info().engine_count(CountKind::SchemaReplicas)?.key.name;
     (cluster.declared.schema_replication == 2).then(|| {
-        format!(
-            "Warning: downtime if one member of {} fails or restarts. Two schema replicas have no \
+        Note::warning(format!(
+            "downtime if one member of {} fails or restarts. Two schema replicas have no \
              majority without both. Set `{key} = 3` now, because the value cannot change later.",
             cluster.address
-        )
+        ))
     })
 }
 
 /// Once the cluster runs, `zone_quorum` checks where its voters really are.
-fn voters_in_one_zone(cluster: &ClusterModel<'_>) -> Option<String> {
+fn voters_in_one_zone(cluster: &ClusterModel<'_>) -> Option<Note> {
     let pool = cluster.seed_pool()?;
     let info = cluster.engine.info();
     if pool.role != Role::Control && info.voters_count().is_none() {
@@ -61,18 +62,18 @@ fn voters_in_one_zone(cluster: &ClusterModel<'_>) -> Option<String> {
     let zones: BTreeSet<&str> =
         cluster.pools.iter().filter_map(|pool| selected_zone(pool.template())).collect();
     (zones.len() > 1).then(|| {
-        format!(
-            "Warning: downtime if {zone} fails, although {} has pools in {} zones. All {}s run in \
+        Note::warning(format!(
+            "downtime if {zone} fails, although {} has pools in {} zones. All {}s run in \
              {}. Remove the zone from that pool's node selector, and set `spread = \"zone\"`.",
             cluster.address,
             zones.len(),
             info.terms.voter,
             pool.address
-        )
+        ))
     })
 }
 
-fn volume_within_reserve(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Option<String> {
+fn volume_within_reserve(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Option<Note> {
     let storage = &pool.declared.data;
     // A local volume has the size of its node's file system.
     if input.stack.storage.get(&storage.tier).is_some_and(Tier::is_local) {
@@ -81,10 +82,10 @@ fn volume_within_reserve(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Option<
     let reserve = pool.disk_reserve(VolumeContent::Data)?;
     let size = storage.size;
     (size.bytes() <= reserve.bytes(size.bytes())).then(|| {
-        format!(
-            "Warning: {} will reject every write. Its {size} volumes are no larger than the free \
+        Note::warning(format!(
+            "{} will reject every write. Its {size} volumes are no larger than the free \
              space that `{}` requires. Increase `size`, or lower that setting.",
             pool.address, reserve.setting
-        )
+        ))
     })
 }

@@ -30,7 +30,7 @@ pub fn warn(input: &PlanInput<'_>, draft: &PlanDraft) -> Findings {
                 continue;
             }
             let help = concern.help(&input.basis.connection, &input.stack.namespace);
-            found.note_for([&pool.stateful_set], format!("Warning: {}. {help}.", concern.problem));
+            found.warn_for([&pool.stateful_set], format!("{}. {help}.", concern.problem));
         }
     }
     found

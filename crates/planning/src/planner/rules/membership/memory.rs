@@ -46,14 +46,14 @@ fn warn_large_buffers(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Find
         let limit = members::pool_spec(input.stack, pool.cluster, pool.declared).memory_bytes;
         if needed > limit / 100 * BUFFER_PERCENT_MAX {
             let text = format!(
-                "Warning: the members of {} can be OOM-killed under writes. Each has about {} MiB \
+                "the members of {} can be OOM-killed under writes. Each has about {} MiB \
                  of buffers, and a memory limit of {} MiB. Increase `resources.memory`, or lower \
                  the databases' `buffer`.",
                 pool.address,
                 needed >> 20,
                 limit >> 20
             );
-            found.note_for([&pool.stateful_set], text);
+            found.warn_for([&pool.stateful_set], text);
         }
     }
     found

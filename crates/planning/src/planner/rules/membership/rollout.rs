@@ -94,8 +94,8 @@ pub fn warn_downtime(topology: &Topology, pool: &RosterPool<'_>, restarts: usize
     let mut entries = pool.all_members(RosterFilter::Listed).filter_map(|member| member.entry);
     let has_replicas = pool.role.stores_data() || entries.any(|entry| entry.regions > 0);
     if has_replicas && restarts > 0 && !affected.is_empty() {
-        found.note(format!(
-            "Warning: downtime. While a {} restarts, its data in {} cannot be read or written, \
+        found.warn(format!(
+            "downtime. While a {} restarts, its data in {} cannot be read or written, \
              because the remaining replicas do not form a quorum.",
             pool.title,
             affected.join(", ")

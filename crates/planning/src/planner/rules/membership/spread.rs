@@ -51,8 +51,8 @@ pub fn check(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
     }
     let is_changed = grows || pool.live_replicas() != i64::from(pool.replicas());
     if let Some(uneven) = is_changed.then(|| uneven_volumes(input, &layout)).flatten() {
-        let text = format!("Warning: after this apply, {}: {}.", pool.address, uneven.reason);
-        found.note_for([set], format!("{text} To even out the zones, migrate to a new pool."));
+        let text = format!("after this apply, {}: {}.", pool.address, uneven.reason);
+        found.warn_for([set], format!("{text} To even out the zones, migrate to a new pool."));
     }
     if grows && binds_immediately(input, pool) {
         found.note_for(

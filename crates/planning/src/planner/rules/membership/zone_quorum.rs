@@ -28,12 +28,12 @@ pub fn warn(cluster: &ClusterModel<'_>) -> Findings {
         zones.into_iter().find(|(_, held)| !is_majority(total - held, total))
     {
         let text = format!(
-            "Warning: downtime if {zone} fails. The zone holds {held} of {} of {}, so the others \
+            "downtime if {zone} fails. The zone holds {held} of {} of {}, so the others \
              have no quorum. Run three or more in three zones, with `spread = \"zone\"`.",
             count(total, cluster.engine.info().terms.voter),
             cluster.address
         );
-        found.note_for(cluster.sets(), text);
+        found.warn_for(cluster.sets(), text);
     }
     found
 }

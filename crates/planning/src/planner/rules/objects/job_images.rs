@@ -46,8 +46,8 @@ pub fn check_release(input: &PlanInput<'_>) -> Findings {
     if let Some(tag) =
         tag.filter(|tag| tag.starts_with(|first: char| first.is_ascii_digit())).filter(is_other)
     {
-        found.note(format!(
-            "Warning: `unattended.image` has the tag {tag}, but this is tsinfra {release}. An \
+        found.warn(format!(
+            "`unattended.image` has the tag {tag}, but this is tsinfra {release}. An \
              image of a different release takes no backups and makes no repairs. Set \
              `unattended.image` to an image of {release}."
         ));

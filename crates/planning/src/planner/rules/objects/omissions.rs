@@ -17,10 +17,10 @@ pub fn report(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
     let (address, sets) = (&cluster.address, cluster.sets());
     match (protection::is_set(input.stack, input.observed, cluster.name), cluster.declared.protect)
     {
-        (true, Some(false)) => found.note_for(
+        (true, Some(false)) => found.warn_for(
             sets,
             format!(
-                "Warning: this plan removes deletion protection from {address}. After that, \
+                "this plan removes deletion protection from {address}. After that, \
                  `destroy` can delete the cluster without `--consent`."
             ),
         ),
@@ -35,10 +35,10 @@ pub fn report(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
     }
     for pool in &cluster.pools {
         for (key, from, to) in lowered_by_default(pool) {
-            found.note_for(
+            found.warn_for(
                 [&pool.stateful_set],
                 format!(
-                    "Warning: `{key}` in {} drops from {from} to the default value, {to}. If you \
+                    "`{key}` in {} drops from {from} to the default value, {to}. If you \
                      omitted a key or an input by accident, restore it.",
                     pool.address
                 ),
@@ -94,8 +94,8 @@ pub fn warn_forgotten_inputs(input: &PlanInput<'_>, changes: &Changes) -> Findin
             summarize_names(&pools.iter().map(String::as_str).collect::<Vec<_>>())
         )
     };
-    found.note(format!(
-        "Warning: the last apply set the {noun} {}, which now {has}.{scale_in} If that is \
+    found.warn(format!(
+        "the last apply set the {noun} {}, which now {has}.{scale_in} If that is \
          unintended, pass the same --set, --inputs or TSINFRA_INPUT_ variables as before.",
         names.join(", ")
     ));

@@ -24,8 +24,8 @@ pub fn check_patch(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
     }
     let variables = pool.declared.pod.patch.literal_env();
     for (name, _) in variables.filter(|(name, value)| looks_secret(name, value)) {
-        found.note(format!(
-            "Warning: variable `{name}` in the pod patch of {} appears to be a secret. The value \
+        found.warn(format!(
+            "variable `{name}` in the pod patch of {} appears to be a secret. The value \
              is stored as plain text in saved plans and in Kubernetes objects. Store the value in \
              a Secret, and use `valueFrom.secretKeyRef` instead.",
             input.stack.cluster_address(&pool.cluster.name)

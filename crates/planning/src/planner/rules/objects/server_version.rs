@@ -16,8 +16,8 @@ pub fn check(input: &PlanInput<'_>, changes: &Changes) -> Findings {
     let mut found = Findings::default();
     let Some(version) = input.observed.kubernetes else { return found };
     if version < KubernetesVersion::OLDEST {
-        found.note(format!(
-            "Warning: Kubernetes {version} is older than the supported versions, {} to {}. Try \
+        found.warn(format!(
+            "Kubernetes {version} is older than the supported versions, {} to {}. Try \
              each change on a test cluster first.",
             KubernetesVersion::OLDEST,
             KubernetesVersion::NEWEST

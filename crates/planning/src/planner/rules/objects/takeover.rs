@@ -64,8 +64,8 @@ fn check_owners(input: &PlanInput<'_>, cluster: &Cluster) -> Findings {
         }
     }
     if previous.is_empty() {
-        found.note(
-            "Warning: `kubectl delete -f` with the old manifests still causes downtime. Remove \
+        found.warn(
+            "`kubectl delete -f` with the old manifests still causes downtime. Remove \
              them from your deployment scripts."
                 .to_owned(),
         );
@@ -200,8 +200,8 @@ pub fn check_recorded(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Find
     let mut sets = foreign::inherited_sets(input.stack, declared).peekable();
     let is_missing = |set: ObjectKey| !cluster.roster.pool(&set).is_some_and(RosterPool::exists);
     if sets.peek().is_some() && sets.all(is_missing) && declared.restore.is_none() {
-        found.note(format!(
-            "Warning: {} was imported, but its StatefulSets and PVCs do not exist in namespace \
+        found.warn(format!(
+            "{} was imported, but its StatefulSets and PVCs do not exist in namespace \
              `{}`. This plan creates a new cluster under their names.",
             cluster.address, input.stack.namespace
         ));
@@ -220,14 +220,14 @@ pub fn warn_second_cluster(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) ->
     let names: Vec<&str> = sets.map(|(key, _)| key.name.as_str()).collect();
     if !names.is_empty() {
         let warning = format!(
-            "Warning: {} already runs in this namespace, and no stack manages it (StatefulSet \
+            "{} already runs in this namespace, and no stack manages it (StatefulSet \
              {}). This plan does not take it over: it creates {} as a second cluster, without \
              that data. To take it over instead, run `tsinfra import`.",
             engine.title(),
             summarize_names(&names),
             cluster.address
         );
-        found.note_for(cluster.sets(), warning);
+        found.warn_for(cluster.sets(), warning);
     }
     found
 }

@@ -111,8 +111,8 @@ pub fn warn_partial_retention(input: &PlanInput<'_>, changes: &Changes) -> Findi
             "set `persistentVolumeReclaimPolicy: Retain` on the volumes that would be deleted,"
                 .to_owned()
         };
-        found.note(format!(
-            "Warning: data loss. This plan keeps the volumes of {} but deletes the volumes of {}. \
+        found.warn(format!(
+            "data loss. This plan keeps the volumes of {} but deletes the volumes of {}. \
              The database cannot be restored from the retained volumes alone. To keep all \
              volumes, {to_keep} before you destroy the cluster.",
             list(kept),

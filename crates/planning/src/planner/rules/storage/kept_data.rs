@@ -210,8 +210,8 @@ pub fn warn_lost_cluster(cluster: &ClusterModel<'_>) -> Findings {
         return found;
     }
     let address = &cluster.address;
-    found.note(format!(
-        "Warning: data loss. The volumes of {address} were deleted outside tsinfra, so this plan \
+    found.warn(format!(
+        "data loss. The volumes of {address} were deleted outside tsinfra, so this plan \
          creates a new, empty database. To start from a backup instead, set `restore` in \
          [{address}]."
     ));
@@ -292,11 +292,11 @@ impl<'a> RetainedClaims<'a> {
             if volumes.any(|volume| volume.is_claim_lost && volume.data == VolumeData::Absent) {
                 let name = &member.key.name;
                 let text = format!(
-                    "Warning: possible data loss. The volume of {name} was deleted, so the member \
+                    "possible data loss. The volume of {name} was deleted, so the member \
                      starts empty, and the apply may time out. Once the other members run, \
                      interrupt the apply and run `tsinfra status STACK`."
                 );
-                found.note_for([&self.pool.stateful_set], text);
+                found.warn_for([&self.pool.stateful_set], text);
             }
         }
     }

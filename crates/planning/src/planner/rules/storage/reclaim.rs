@@ -21,8 +21,8 @@ pub fn check_change_to_delete(input: &PlanInput<'_>, tier: &str) -> Findings {
         format!("set `reclaim = \"retain\"`, or confirm with --consent {tier}"),
     );
     if found.require_consent(input, tier, tier, Rule::Consent, refusal) {
-        found.note(format!(
-            "Warning: possible data loss. Once all of {tier} has the new policy, `destroy` and \
+        found.warn(format!(
+            "possible data loss. Once all of {tier} has the new policy, `destroy` and \
              scale-in delete the data on its volumes."
         ));
     }
@@ -82,9 +82,9 @@ pub fn is_set_to_retain(input: &PlanInput<'_>, claim: &ObjectKey, live: &LiveObj
 /// Warns that the volume of a kept PVC has the policy `Delete`.
 pub fn warn_unprotected_volume(claim: &ObjectKey) -> Findings {
     let mut found = Findings::default();
-    let text = "Warning: possible data loss. Some kept volumes have the reclaim policy Delete, so \
+    let text = "possible data loss. Some kept volumes have the reclaim policy Delete, so \
                 deleting their PVCs or the namespace deletes their data. To protect them, set \
                 persistentVolumeReclaimPolicy: Retain on each.";
-    found.note_for([claim], text.to_owned());
+    found.warn_for([claim], text.to_owned());
     found
 }

@@ -203,11 +203,11 @@ fn check_rebootstrap(input: &PlanInput<'_>, found: &mut Findings, cluster: &Clus
         && retained_data::has_reserved_volume(input, &seed.key)
     {
         let text = format!(
-            "Warning: tsinfra cannot read the volume that is reserved for {}. Check that it has the \
+            "tsinfra cannot read the volume that is reserved for {}. Check that it has the \
              {title}'s old data, because an empty seed node bootstraps a new cluster.",
             seed.key.name
         );
-        found.note_for(cluster.sets(), text);
+        found.warn_for(cluster.sets(), text);
     }
     if !bootstraps || old.is_empty() || seed.is_some_and(|seed| has_old_volume(&seed.key)) {
         check_missing_seed_claim(input, found, cluster);

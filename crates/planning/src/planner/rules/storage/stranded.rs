@@ -48,10 +48,10 @@ pub fn check(input: &PlanInput<'_>) -> Findings {
             found.merge(refuse(cluster));
             continue;
         }
-        found.note_for(
+        found.warn_for(
             cluster.model.sets(),
             format!(
-                "Warning: {} starts as a new, empty database. Its old data stays on {}, and \
+                "{} starts as a new, empty database. Its old data stays on {}, and \
                  tsinfra will not offer to rebind that data again.",
                 cluster.model.address,
                 count(cluster.current.len() + cluster.others.len(), "released volume"),
@@ -97,8 +97,8 @@ fn warn_unknown(input: &PlanInput<'_>, mut volumes: Vec<StrandedVolume<'_>>) -> 
     });
     let is_new = input.model.clusters.iter().any(|cluster| !has_claims(cluster));
     if is_new && !volumes.is_empty() {
-        found.note(format!(
-            "Warning: this plan creates an empty cluster, but released volumes still hold the \
+        found.warn(format!(
+            "this plan creates an empty cluster, but released volumes still hold the \
              data of PVCs that were deleted from this namespace: {}. If the data belongs to a \
              renamed cluster, declare the cluster under the name in those PVCs, then plan again.",
             claim_names(volumes.iter()),
@@ -231,8 +231,8 @@ pub fn report_rebinding(input: &PlanInput<'_>, cluster: &StrandedCluster<'_>) ->
     if !cluster.gaps.is_empty() {
         let reasons: Vec<String> =
             describe_gaps(cluster).into_iter().map(|(reason, _)| reason).collect();
-        found.note(format!(
-            "Warning: possible data loss. {address} gets only some of its volumes: {}.",
+        found.warn(format!(
+            "possible data loss. {address} gets only some of its volumes: {}.",
             reasons.join("; ")
         ));
     }
@@ -241,8 +241,8 @@ pub fn report_rebinding(input: &PlanInput<'_>, cluster: &StrandedCluster<'_>) ->
         found.note(format!("These volumes of {address} stay released: {}.", all.join(", ")));
     }
     if let Some(secret) = &cluster.model.database.credentials {
-        found.note(format!(
-            "Warning: {address} keeps its old password. If Secret `{secret}` was deleted, create \
+        found.warn(format!(
+            "{address} keeps its old password. If Secret `{secret}` was deleted, create \
              it with that password before the members start. tsinfra cannot log in with a \
              different password."
         ));

@@ -78,15 +78,14 @@ fn lost_claims<'a>(input: &'a PlanInput<'_>, pool: &'a RosterPool<'a>) -> Vec<&'
 pub fn warn_terminating(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
     let mut found = Findings::default();
     for key in lost_claims(input, pool) {
-        found.note(format!(
-            "Warning: possible data loss for {key}: {LOST_VOLUME}. First {LOST_VOLUME_FIX}."
-        ));
+        found
+            .warn(format!("possible data loss for {key}: {LOST_VOLUME}. First {LOST_VOLUME_FIX}."));
     }
     for (key, claim) in pool.mounted_claims() {
         if claim.is_terminating() && !pool.desired.names.is_log_claim(key) {
             let pod = input.stack.names.member_of_claim(key).unwrap_or_default();
-            found.note(format!(
-                "Warning: possible data loss. {key} is being deleted, and Kubernetes cannot \
+            found.warn(format!(
+                "possible data loss. {key} is being deleted, and Kubernetes cannot \
                  cancel the deletion. {pod} can use the PVC until the pod stops, and then \
                  restarts empty. Do not restart {pod} unless another member has a replica of its \
                  data. Take a backup now. If the volume's reclaim policy is Retain, the data survives \
@@ -97,8 +96,8 @@ pub fn warn_terminating(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings
             claims::volume_of(input, claim).filter(|(_, volume)| volume.is_terminating())
         {
             let pod = input.stack.names.member_of_claim(key).unwrap_or_default();
-            found.note(format!(
-                "Warning: possible data loss. {volume}, the volume of {pod}, is being deleted, \
+            found.warn(format!(
+                "possible data loss. {volume}, the volume of {pod}, is being deleted, \
                  and Kubernetes cannot cancel the deletion. The volume remains as long as PVC {} \
                  exists, but a CSI driver may not attach it again. Do not delete the PVC or \
                  restart {pod} unless another member has a replica of its data.",

@@ -65,8 +65,8 @@ pub fn steps(
     let may_differ = !down.is_empty() && cluster.engine.info().replication.is_some();
     if !down.is_empty() {
         let names = summarize_names(&Vec::from_iter(down.iter().map(String::as_str)));
-        plan.findings.note(format!(
-            "Warning: the new backup is degraded. It copies no replica of {names}, and so lacks \
+        plan.findings.warn(format!(
+            "the new backup is degraded. It copies no replica of {names}, and so lacks \
              any rows that were not replicated before the failure."
         ));
     }
@@ -150,8 +150,8 @@ fn expire(
     let consent = backup.expiry_consent();
     let is_confirmed = plan.findings.use_consent(input, &consent);
     if let Some(why) = known.suspension().filter(|_| !is_confirmed && !backup.keep.is_unlimited()) {
-        return plan.findings.note(format!(
-            "Warning: {} deletes no backups, because {why}. To apply `keep` anyway, confirm with \
+        return plan.findings.warn(format!(
+            "{} deletes no backups, because {why}. To apply `keep` anyway, confirm with \
              --consent {consent}.",
             backup.address()
         ));

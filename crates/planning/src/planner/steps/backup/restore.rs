@@ -119,9 +119,9 @@ fn policy(
     let accepts_gaps =
         plan.findings.use_consent(input, &restores::skip_consent(input, cluster.name));
     if accepts_gaps {
-        let warning = "Warning: possible data loss. The restore finishes even if rows are missing \
+        let warning = "possible data loss. The restore finishes even if rows are missing \
                        or differ from the backup.";
-        plan.findings.note_for(cluster.sets(), warning.to_owned());
+        plan.findings.warn_for(cluster.sets(), warning.to_owned());
     }
     let files = files.cloned().map(Box::new);
     let RestoredReplicas { declared, storage_members } = restores::replica_counts(cluster);

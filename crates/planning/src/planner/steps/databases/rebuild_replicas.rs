@@ -66,8 +66,8 @@ pub(super) fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &Clust
         }
     }
     if !stuck.is_empty() {
-        plan.findings.note(format!(
-            "Warning: the repair deletes the stuck replicas of {}, with any rows that only they \
+        plan.findings.warn(format!(
+            "the repair deletes the stuck replicas of {}, with any rows that only they \
              have. Each spare member needs free disk space for one {term}.",
             cluster.address
         ));

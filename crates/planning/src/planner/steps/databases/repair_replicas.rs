@@ -72,8 +72,8 @@ fn repair_cluster(
     let check = in_sync("check that every replica is in sync", [last].into());
     plan.add_step(StepName::Repaired(cluster.name), check);
     let names: Vec<&str> = addresses.iter().map(|address| host(address)).collect();
-    plan.findings.note(format!(
-        "Warning: repairing {} reloads existing data files. The repair can restore a row that one \
+    plan.findings.warn(format!(
+        "repairing {} reloads existing data files. The repair can restore a row that one \
          replica failed to delete, and it reverts overwrites and deletions that clients make \
          during the repair. Until compaction removes the duplicates, each replica needs free disk \
          space for one extra copy of the affected regions per replica.",

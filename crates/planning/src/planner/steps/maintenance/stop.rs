@@ -27,8 +27,8 @@ pub fn steps<'a>(input: &PlanInput<'a>, plan: &mut PlanDraft, cluster: &'a Clust
     let running = || pools.iter().filter(|pool| pool.replicas > 0);
     let mut after = BTreeSet::new();
     if running().next().is_some() {
-        plan.findings.note(format!(
-            "Warning: downtime. {address} serves no clients until you run `tsinfra start STACK \
+        plan.findings.warn(format!(
+            "downtime. {address} serves no clients until you run `tsinfra start STACK \
              {address}`. Its volumes and data are kept."
         ));
         // Once a pool with data or voters has stopped, no replica can catch up any further.

@@ -138,22 +138,22 @@ fn warn_ejected(input: &PlanInput<'_>, plan: &mut PlanDraft, released: &BTreeSet
         }
         let (address, database) = (&cluster.address, &cluster.database);
         if cluster.engine.info().bootstrap.cluster_id_variable().is_some() {
-            plan.findings.note(format!(
-                "Warning: the pods of {address} read the cluster ID from the state, which this \
+            plan.findings.warn(format!(
+                "the pods of {address} read the cluster ID from the state, which this \
                  plan deletes. Without the ID, a first member that loses its volume during a full \
                  outage bootstraps a second cluster. The manifests contain the ID, so apply them, \
                  and then restart the members one at a time."
             ));
         }
         if let Some(secret) = &database.certificates {
-            plan.findings.note(format!(
-                "Warning: tsinfra no longer renews the certificates in Secret `{secret}`, or \
+            plan.findings.warn(format!(
+                "tsinfra no longer renews the certificates in Secret `{secret}`, or \
                  restarts the members after a renewal. Expired certificates cause downtime."
             ));
         }
         if let Some(why) = cluster.topology.and_then(|topology| topology.busy_reason()) {
-            plan.findings.note(format!(
-                "Warning: {address} has an unfinished operation, which tsinfra will not complete: \
+            plan.findings.warn(format!(
+                "{address} has an unfinished operation, which tsinfra will not complete: \
                  {why}."
             ));
         }

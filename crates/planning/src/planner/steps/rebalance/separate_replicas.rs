@@ -112,14 +112,14 @@ fn warn(
     fix: &str,
 ) {
     let note = format!(
-        "Warning: risk of downtime or data loss. {} of {} {} several replicas {}. {fix}",
+        "risk of downtime or data loss. {} of {} {} several replicas {}. {fix}",
         count(groups, cluster.engine.info().terms.group),
         cluster.address,
         if groups == 1 { "has" } else { "have" },
         place(domain),
     );
     let storing = cluster.storage_pools();
-    plan.findings.note_for(storing.map(|pool| &pool.stateful_set), note);
+    plan.findings.warn_for(storing.map(|pool| &pool.stateful_set), note);
 }
 
 /// Returns why a replica moves: the node or zone that its source shares with another replica of its

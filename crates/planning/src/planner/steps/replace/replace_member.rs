@@ -192,8 +192,8 @@ impl<'a> MemberReplacement<'a> {
             } else {
                 ""
             };
-            plan.findings.note(format!(
-                "Warning: possible data loss. Rows that {} acknowledged but had not yet \
+            plan.findings.warn(format!(
+                "possible data loss. Rows that {} acknowledged but had not yet \
                  replicated are lost, and tsinfra cannot count them.{alternative}",
                 failed.pod.name
             ));

@@ -24,7 +24,7 @@ fn has_metrics(pod: &Value) -> bool {
 impl SafetyMonitor {
     /// Records the warnings of the plan that `holder` starts.
     pub(crate) fn read_stated_risks(&mut self, holder: &str, plan: &Plan) {
-        let states = |risk: &str| plan.notes.iter().any(|note| note.contains(risk));
+        let states = |risk: &str| plan.notes.iter().any(|note| note.text.contains(risk));
         let databases = plan.basis.databases.iter();
         let whole = databases.filter(|(_, known)| known.members.values().all(|is_up| *is_up));
         let risks = StatedRisks {

@@ -61,10 +61,10 @@ pub(super) fn check<'a>(
         found.block(&cluster.address, Rule::Immutable, difference, help);
     } else {
         // The pools already run like this, and other changes and restores must stay possible.
-        found.note_for(
+        found.warn_for(
             cluster.sets(),
             format!(
-                "Warning: {difference}. Unless both values have the same effect, migrate one of \
+                "{difference}. Unless both values have the same effect, migrate one of \
                  the pools to a new pool with the other value."
             ),
         );
