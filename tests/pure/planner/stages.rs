@@ -217,4 +217,19 @@ fn move_outlasts_its_timeout_only_while_the_target_grows() {
         assert_eq!(outcome.is_complete(&moves), succeeds, "{times}: {outcome:#?}");
         assert_eq!(outcome.has_timed_out(), !succeeds);
     }
+
+    // With a timeout of a day, only the lack of growth can end the wait so early.
+    let mut patient = moves.clone();
+    for step in patient.steps.values_mut().filter(|step| step.moved_group().is_some()) {
+        step.timeout_seconds = 86_400;
+    }
+    for (bytes_per_second, succeeds) in [(0, false), (10_000, true)] {
+        let sandbox = &Sandbox::from_snapshot(base.snapshot());
+        let duration = Duration::from_secs(7200);
+        let slow = SlowMove { sandbox, duration, bytes_per_second, frozen: Default::default() };
+
+        let outcome = run_until(&slow, &patient, |_| false);
+        assert_eq!(outcome.is_complete(&patient), succeeds, "{outcome:#?}");
+        assert_eq!(format!("{outcome:?}").contains("stopped making progress"), !succeeds);
+    }
 }

@@ -19,7 +19,7 @@ use super::rollback::{self, RollbackDetector};
 use super::stall::{self, StallDetector};
 use super::step_context::StepContext;
 use super::step_progress::{StepProgress, pending};
-use super::transfer::{SAMPLE_INTERVAL, TransferWatch};
+use super::transfer::{SAMPLE_INTERVAL, TransferState, TransferWatch};
 use super::wait_loop::{self, Polled};
 use super::{catch_up, pods, wait};
 
@@ -168,11 +168,16 @@ impl<'a> StepWait<'a> {
                 let first_reason = why.first().cloned().unwrap_or_default();
                 self.report(StepEventKind::Waiting { done, total, counts, why });
                 self.cancel_if_stalled().await?;
-                if let Some(transfer) = &mut self.transfer
-                    && transfer.is_progressing(self.context.world).await
-                    && is_last
-                {
-                    return Ok(Polled::Extended(SAMPLE_INTERVAL));
+                if let Some(transfer) = &mut self.transfer {
+                    match transfer.check(self.context.world).await {
+                        TransferState::Stalled => {
+                            return Err(StepOutcome::TimedOut(transfer.describe_stall()));
+                        }
+                        TransferState::Growing if is_last => {
+                            return Ok(Polled::Extended(SAMPLE_INTERVAL));
+                        }
+                        TransferState::Growing | TransferState::Unknown => {}
+                    }
                 }
 
                 let interval = match self.replicas {

@@ -1,5 +1,5 @@
-//! Detects that a replica move still copies data, so that it can outlast its timeout. No database
-//! reports the progress of a move, but the target's volume grows.
+//! Detects whether a replica move still copies data, so that its progress decides when it fails.
+//! No database reports the progress of a move, but the target's volume grows.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,9 +22,20 @@ const SLOWDOWN_MAX: u32 = 10;
 /// Logs alone can add this much between two measurements.
 const GROWTH_BYTES_MIN: u64 = 16 << 20;
 
+/// A source can need some time to flush its rows and take a snapshot, before it sends any byte.
+const IDLE_SAMPLES_MAX: u32 = 3;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum TransferState {
+    Growing,
+    /// The measurements prove nothing, so the step's timeout applies.
+    Unknown,
+    Stalled,
+}
+
 pub(super) struct TransferWatch {
     target: ObjectKey,
-    /// The growth in one interval that counts as progress.
+    /// The growth in one interval with which the move would just finish before `ends_at`.
     required_bytes: u64,
     /// The time after which no progress extends the wait.
     ends_at: Duration,
@@ -32,6 +43,8 @@ pub(super) struct TransferWatch {
     /// The result of the last measurement, if it succeeded.
     used_bytes: Option<u64>,
     has_grown: bool,
+    /// How many measurements in a row have found too little change.
+    idle_samples: u32,
 }
 
 impl TransferWatch {
@@ -52,26 +65,52 @@ impl TransferWatch {
         let intervals = (longest.as_secs() / SAMPLE_INTERVAL.as_secs()).max(1);
         Some(Self {
             target: ObjectKey::namespaced(Kind::Pod, namespace, host(target)),
-            required_bytes: (step.effect.bytes_moved() / intervals).max(GROWTH_BYTES_MIN),
+            required_bytes: step.effect.bytes_moved() / intervals,
             ends_at: now.saturating_add(longest),
             next_sample_at: now + SAMPLE_INTERVAL,
             used_bytes: None,
             has_grown: false,
+            idle_samples: 0,
         })
     }
 
-    /// Measures the target's volumes if that is due. Returns true if they grew in the last interval.
-    pub(super) async fn is_progressing(&mut self, world: &dyn World) -> bool {
+    /// Measures the target's volumes if that is due.
+    pub(super) async fn check(&mut self, world: &dyn World) -> TransferState {
         let now = world.elapsed();
         if now >= self.next_sample_at {
             let used = measure(world, &self.target).await;
-            let growth = used.zip(self.used_bytes).map(|(new, old)| new.saturating_sub(old));
-
-            self.has_grown = growth.is_some_and(|bytes| bytes >= self.required_bytes);
-            self.used_bytes = used;
+            self.record(used);
             self.next_sample_at = now + SAMPLE_INTERVAL;
         }
-        self.has_grown && now < self.ends_at
+
+        if self.idle_samples >= IDLE_SAMPLES_MAX {
+            TransferState::Stalled
+        } else if self.has_grown && now < self.ends_at {
+            TransferState::Growing
+        } else {
+            TransferState::Unknown
+        }
+    }
+
+    fn record(&mut self, used: Option<u64>) {
+        let samples = self.used_bytes.zip(used);
+        self.used_bytes = used;
+
+        let progress = self.required_bytes.max(GROWTH_BYTES_MIN);
+        self.has_grown = samples.is_some_and(|(old, new)| new.saturating_sub(old) >= progress);
+
+        // A compaction can free more than the move adds, so a shrinking volume is not idle.
+        let is_idle = samples.is_some_and(|(old, new)| new.abs_diff(old) < self.required_bytes);
+        self.idle_samples = if is_idle { self.idle_samples + 1 } else { 0 };
+    }
+
+    pub(super) fn describe_stall(&self) -> String {
+        format!(
+            "the move has stopped making progress: the volumes of {} have hardly grown for {}m. \
+             Check the logs of that member and of the group's leader",
+            self.target.name,
+            (SAMPLE_INTERVAL * IDLE_SAMPLES_MAX).as_secs() / 60
+        )
     }
 }
 
