@@ -208,7 +208,13 @@ impl<'a> Terminal<'a> {
         self.env.screen.json_line(&message);
     }
 
-    fn print_outcome(self, plan: &Plan, outcome: &ApplyOutcome, complete: bool) {
+    fn print_outcome(
+        self,
+        plan: &Plan,
+        outcome: &ApplyOutcome,
+        complete: bool,
+        earlier: CommandProgress,
+    ) {
         let screen = &self.env.screen;
         for shares in outcome.data_shares() {
             if self.options.json {
@@ -238,7 +244,7 @@ impl<'a> Terminal<'a> {
         {
             screen.print(&render::outcome::complete(plan, screen.paint));
         } else if !complete {
-            screen.print(&render::outcome::halted(plan, outcome, screen.paint));
+            screen.print(&render::outcome::halted(plan, outcome, earlier, screen.paint));
         }
     }
 }
@@ -287,6 +293,7 @@ impl EventPrinter<'_> {
         let (screen, json) = (&self.terminal.env.screen, self.terminal.options.json);
         let mut progress = self.progress.borrow_mut();
         let mut stages = self.stages.borrow_mut();
+        let earlier = stages.progress;
         stages.observe(event);
 
         match event {
@@ -340,7 +347,7 @@ impl EventPrinter<'_> {
             }
             ReconcileEvent::Applied { plan, outcome, is_complete } => {
                 progress.take().into_iter().for_each(ProgressDisplay::finish);
-                self.terminal.print_outcome(plan, outcome, is_complete);
+                self.terminal.print_outcome(plan, outcome, is_complete, earlier);
             }
             ReconcileEvent::Converged(plan) if !plan.conclusions.is_empty() => {
                 if json {

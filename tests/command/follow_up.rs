@@ -312,6 +312,48 @@ fn forecast_has_the_backup_before_a_risky_stage() {
 }
 
 #[test]
+fn missing_backup_of_a_later_stage_refuses_the_first_plan() {
+    let folder = folder();
+    let dir = folder.path();
+    let backup = "\n[backup.nightly]\ncluster = \"demo\"\nrepository = \"s3:https://s3.example/b\"\n\
+                  secret = \"backup-login\"\nbefore_risky_steps = true\n";
+    prepare(dir, |text| text.replace("\"retain\"", "\"delete\"") + backup);
+    succeed(dir, "apply --auto-approve");
+    edit_stack(dir, backup, "");
+    edit_stack(dir, "pool.data]", "pool.larger]");
+
+    let refused = exits_with(dir, "apply --auto-approve", 4);
+    assert!(
+        refused.contains("`before_risky_steps` requires") && !refused.contains("tsinfra destroy"),
+        "{refused}"
+    );
+    assert!(succeed(dir, "status").contains("demo-data-0") && !refused.contains("complete!"));
+
+    succeed(dir, "apply --auto-approve --consent backup.nightly");
+    exits_with(dir, "plan --detailed-exitcode", 0);
+}
+
+#[test]
+fn unreachable_repository_stops_a_change_before_its_first_stage() {
+    let folder = folder();
+    let dir = folder.path();
+    let backup = "\n[backup.nightly]\ncluster = \"demo\"\nrepository = \"s3:https://s3.example/b\"\n\
+                  secret = \"backup-login\"\nbefore_risky_steps = true\n";
+    prepare(dir, |text| text.replace("\"retain\"", "\"delete\"") + backup);
+    succeed(dir, "apply --auto-approve");
+    edit_stack(dir, "pool.data]", "pool.larger]");
+
+    succeed(dir, "sandbox fail repository");
+    let halted = exits_with(dir, "apply --auto-approve", 3);
+    assert!(halted.contains("Not applied: nothing was changed"), "{halted}");
+    assert!(succeed(dir, "plan").contains("+ StatefulSet/quickstart/demo-larger"));
+
+    succeed(dir, "sandbox recover repository");
+    let applied = succeed(dir, "apply --auto-approve");
+    assert_eq!(applied.matches("write the manifest: done").count(), 1, "{applied}");
+}
+
+#[test]
 fn only_a_requested_lock_out_can_be_allowed() {
     let folder = folder();
     let dir = folder.path();
@@ -327,6 +369,9 @@ fn only_a_requested_lock_out_can_be_allowed() {
     succeed(dir, "sandbox delete Secret/quickstart/ingest-login");
     let refused = exits_with(dir, "apply --allow creates,updates", 2);
     assert!(refused.contains("always needs a person"), "{refused}");
+
+    // After this step alone, the new password would look like a requested rotation.
+    exits_with(dir, "apply --allow creates --target Secret/quickstart/ingest-login", 2);
 }
 
 #[test]

@@ -32,7 +32,7 @@ fn every_command_works_on_an_imported_cluster() {
         tsinfra(folder, "status", 0);
         tsinfra(folder, "restart --auto-approve", 4);
         let applied = tsinfra(folder, &format!("{apply} --auto-approve"), 0);
-        assert!(applied.contains("Impact of all 2 stages"), "{name}: {applied}");
+        assert!(applied.contains("Impact of both stages"), "{name}: {applied}");
         assert!(
             tsinfra(folder, "plan --detailed-exitcode", 0).contains("Pending restart"),
             "{name}"

@@ -257,7 +257,10 @@ fn apply_outputs(plan: &Plan, text: &str) -> Vec<(&'static str, String)> {
     let paint = Paint::default();
     for not_held in [LockError::Taken(lock), LockError::Failed(owned())] {
         let ended = ApplyOutcome { lock_error: Some(not_held), ..ApplyOutcome::default() };
-        pages.push(("an outcome without a lock", outcome::halted(plan, &ended, paint)));
+        pages.push((
+            "an outcome without a lock",
+            outcome::halted(plan, &ended, Default::default(), paint),
+        ));
     }
     let ends = [
         StepOutcome::TimedOut(owned()),
@@ -275,7 +278,7 @@ fn apply_outputs(plan: &Plan, text: &str) -> Vec<(&'static str, String)> {
             cluster_id_mismatch: Some(owned()),
             ..ApplyOutcome::default()
         };
-        pages.push(("an outcome", outcome::halted(plan, &outcome, paint)));
+        pages.push(("an outcome", outcome::halted(plan, &outcome, Default::default(), paint)));
     }
     pages
 }

@@ -50,6 +50,8 @@ pub struct Advice {
     pub command: String,
     /// The description without the sentence that leads to the command, if `why` has one.
     pub problem: Option<String>,
+    /// The first sentences of `why`, if they describe something other than what the command fixes.
+    pub background: String,
 }
 
 pub struct StatusAlert {
@@ -79,7 +81,18 @@ impl Advice {
             .chain(consents)
             .map(|fix| fix.render(&connection(stack), &stack.namespace));
         let command = invocation.complete(&Vec::from_iter(words).join(" "));
-        Self { why: invocation.expand_commands(&why), fixes, command, problem: None }
+        Self { why: invocation.expand_commands(&why), fixes, command, ..Self::default() }
+    }
+
+    /// Puts a related fact in front of the description. `text` must have its commands expanded.
+    fn with_background(self, text: &str) -> Self {
+        let extend = |rest: String| format!("{text} {rest}");
+        Self {
+            why: extend(self.why),
+            problem: self.problem.map(extend),
+            background: extend(self.background),
+            ..self
+        }
     }
 
     pub fn subcommand(&self) -> Option<&Subcommand> {
@@ -198,9 +211,7 @@ fn after_dead_holder(
     let StackLock { holder, renewed, .. } = lock;
     let why = format!("{holder} started {command}, but has not renewed its lock since {renewed}.");
     match obstacle {
-        Some(obstacle) if next != Subcommand::PlanDestroy => {
-            Advice { why: format!("{why} {}", obstacle.why), ..obstacle }
-        }
+        Some(obstacle) if next != Subcommand::PlanDestroy => obstacle.with_background(&why),
         Some(_) | None => Advice::new(stack, invocation, why, next),
     }
 }

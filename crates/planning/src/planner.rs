@@ -251,6 +251,10 @@ fn build(input: &PlanInput<'_>, mut draft: PlanDraft) -> Plan {
 fn seal(input: &PlanInput<'_>, mut plan: Plan) -> Plan {
     state::record_progress(input, &mut plan);
     consent::redirect_to_apply(input, &mut plan.refusals);
+    for refusal in &plan.refusals {
+        let (connection, namespace) = (&input.basis.connection, &input.stack.namespace);
+        debug_assert_eq!(refusal.unprinted_step(connection, namespace), None, "{refusal:?}");
+    }
 
     let continues = input.operation.has_follow_ups()
         || input.operation.is_restart()

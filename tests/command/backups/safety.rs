@@ -284,7 +284,11 @@ fn minority_of_volumes_is_refused_until_it_is_deleted() {
     site.run("plan", 0);
     site.delete(&["PersistentVolumeClaim/plant/data-db-data-1"]);
     site.edit("[cluster.db]", RESTORE_KEY);
-    site.expect("apply --auto-approve", 4, "delete the remaining PVCs (data-db-data-2)");
+    site.expect(
+        "apply --auto-approve",
+        4,
+        "delete pvc data-db-data-2` to delete the remaining PVCs",
+    );
     site.delete(&["PersistentVolumeClaim/"]);
     site.expect("apply --auto-approve", 0, "Restore complete!");
 }

@@ -48,6 +48,20 @@ fn stuck_replica_is_reported_blocks_its_peers_and_is_rebuilt() {
 }
 
 #[test]
+fn repair_is_not_advised_for_a_group_with_two_stuck_replicas() {
+    for pair in [[0, 1], [0, 2], [1, 2]] {
+        let plant = tdengine(3);
+        for ordinal in pair {
+            let pod = key(Kind::Pod, &format!("db-data-{ordinal}"));
+            plant.change(0, |cluster| cluster.hold_back_followers(&pod, FollowerFault::Stuck));
+        }
+
+        let status = in_sandbox(plant.0.path(), "status --detailed-exitcode", 2);
+        assert!(!status.contains("tsinfra repair"), "{pair:?}: {status}");
+    }
+}
+
+#[test]
 fn saved_plan_does_not_restart_the_peer_of_a_stuck_replica() {
     let plant = tdengine(3);
     plant.edit("nodes = 3", "nodes = 3, resources.cpu = \"3\"");

@@ -139,7 +139,7 @@ fn running_dropped_dnode_is_refused() {
     assert_eq!(rules(&plan), ["stale-claim"], "{plan:#?}");
     let entry = &plan.refusals[0];
     assert_eq!(entry.address, "Pod/tsdb/power-data-3");
-    assert!(entry.help.contains("PersistentVolumeClaim/tsdb/data-power-data-3"), "{entry:#?}");
+    assert!(entry.help.contains("delete pvc/data-power-data-3 pod/power-data-3"), "{entry:#?}");
     // Applies the suggested fix.
     let claim = within(Kind::PersistentVolumeClaim, "data-power-data-3");
     world.sandbox.modify_cluster(|cluster| {

@@ -114,7 +114,12 @@ fn cluster_id_mismatch_stops_every_wait() {
                     "{id}: {outcome:#?}"
                 );
             }
-            let shown = render::outcome::halted(&change, &outcome, render::paint::Paint::default());
+            let shown = render::outcome::halted(
+                &change,
+                &outcome,
+                Default::default(),
+                render::paint::Paint::default(),
+            );
             let shown = unwrap_lines(&shown);
             assert!(shown.contains("different database"), "{shown}");
             assert!(shown.contains("check the database's seed node"), "{shown}");

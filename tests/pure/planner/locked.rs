@@ -62,7 +62,12 @@ fn locked_stack_is_not_modified() {
     assert_eq!((lock.holder.as_str(), lock.purpose.as_str()), ("anna", "test"));
     assert!(outcome.done.is_empty());
     assert_eq!(world.snapshot().objects, before.objects);
-    let text = render::outcome::halted(&plan, &outcome, render::paint::Paint::default());
+    let text = render::outcome::halted(
+        &plan,
+        &outcome,
+        Default::default(),
+        render::paint::Paint::default(),
+    );
     assert!(text.contains("locked by anna (`test`, started at 2026-"), "{text}");
 }
 

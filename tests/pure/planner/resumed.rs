@@ -333,6 +333,7 @@ fn apply_output_matches_golden_file() {
             render::outcome::halted(
                 &transcript.plan,
                 &transcript.outcome,
+                Default::default(),
                 render::paint::Paint::default(),
             )
         };

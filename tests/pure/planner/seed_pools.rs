@@ -146,7 +146,7 @@ fn both_pools_start_again_after_their_stateful_sets_are_deleted() {
         lose_both_stateful_sets(&world, &after);
         let old = after.pool_address("db", "old");
         assert_advises(&world, &after, StackChange::RestoreBesideSeedPool(old));
-        assert!(plan(&world, &after).refusals[0].help.contains("give it the role `storage`"));
+        assert!(plan(&world, &after).refusals[0].help.contains("with the role `storage`"));
 
         let both = stack(&text(engine, &(new + &pool("old", "storage", "slow"))));
         apply_all(&world, &both);

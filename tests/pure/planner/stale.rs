@@ -203,7 +203,12 @@ fn stale_plan_writes_nothing() {
         "{why}"
     );
     assert!(snapshot_json(&world) == before, "a stale plan wrote something");
-    let text = render::outcome::halted(&plan, &outcome, render::paint::Paint::default());
+    let text = render::outcome::halted(
+        &plan,
+        &outcome,
+        Default::default(),
+        render::paint::Paint::default(),
+    );
     let is_one_sentence =
         text.contains("Not applied: the cluster has changed since this plan was created.");
     assert!(is_one_sentence && !text.contains("Partially applied"), "{text}");

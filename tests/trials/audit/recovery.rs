@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
-use tsinfra::advice;
+use tsinfra::advice::{self, Advice};
 use tsinfra::k8s::object::{Kind, LABEL_STOPPED, LABEL_ZONE};
 use tsinfra::plan::Refusal;
 use tsinfra::plan::fix::{Fix, KubectlCall, StackChange, Subcommand};
@@ -11,6 +11,7 @@ use tsinfra::plan::invocation::Invocation;
 use tsinfra::plan::operation::Operation;
 use tsinfra::reconcile::checkup::Checkup;
 use tsinfra::rehearsal::soak::block_on;
+use tsinfra::render::status;
 use tsinfra::sandbox::SimCluster;
 use tsinfra::stack::addresses::ResourceAddress;
 use tsinfra::survey::PlanRequest;
@@ -56,6 +57,7 @@ impl Engineer<'_> {
             } else if let Some(next) = next {
                 last = format!("{} {}", next.why, next.command);
                 self.site.log.push(format!("Next: {last}"));
+                audit_length(&next)?;
                 next.fixes
             } else if !plan.is_empty() {
                 last = format!("the plan is not empty: {:?}", plan.refusals.first());
@@ -257,6 +259,12 @@ impl Engineer<'_> {
             .map(drop)
             .map_err(|errors| format!("the advised edit is invalid: {errors}"))
     }
+}
+
+fn audit_length(advice: &Advice) -> Audit {
+    let text = status::next(advice);
+    let lines = text.lines().skip_while(|line| !line.starts_with("Next: ")).count();
+    if lines > 5 { Err(format!("the advice has {lines} lines: {text}")) } else { Ok(()) }
 }
 
 /// Returns `current` with one key or table of `earlier`, for each that differs. Inner keys come first.

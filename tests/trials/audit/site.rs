@@ -212,8 +212,9 @@ impl Site {
                     let last = applied.last_mut().unwrap();
                     last.activity = take_activity();
                     last.after = world.snapshot();
-                    last.halt =
-                        (!is_complete).then(|| outcome::halted(plan, outcome, Paint::default()));
+                    last.halt = (!is_complete).then(|| {
+                        outcome::halted(plan, outcome, Default::default(), Paint::default())
+                    });
                 }
                 ReconcileEvent::FollowUp => start.set(Start::Covered),
                 ReconcileEvent::BeyondApproval(_, difference) => {

@@ -2,10 +2,12 @@
 
 use std::fmt;
 
-use super::Connection;
 use super::invocation::{kubectl, quoted};
+use super::{Connection, Refusal};
 use crate::k8s::object::{Kind, LABEL_FORCE_REMOVED, ObjectKey};
 use crate::stack::addresses::ResourceAddress;
+
+const UNBIND: &str = r#"'{"spec":{"claimRef":{"uid":null,"resourceVersion":null}}}'"#;
 
 /// One thing for the user to do.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -107,6 +109,15 @@ impl Fix {
         Self::Kubectl(KubectlCall::Delete(object.clone()))
     }
 
+    fn can_share_call(&self, other: &Self) -> bool {
+        let (Self::Kubectl(first), Self::Kubectl(second)) = (self, other) else { return false };
+        matches!(
+            (first, second),
+            (KubectlCall::Delete(_), KubectlCall::Delete(_))
+                | (KubectlCall::Rebind(_), KubectlCall::Rebind(_))
+        )
+    }
+
     /// Returns a command line, or else an imperative clause. A kubectl command names the stack's
     /// context, because the user's current one may be a different cluster.
     pub fn render(&self, connection: &Connection, namespace: &str) -> String {
@@ -119,6 +130,57 @@ impl Fix {
             Self::AddNode(zone) => format!("add a Kubernetes node in {zone}"),
             Self::RestoreVolumes => "restore the lost volumes".to_owned(),
         }
+    }
+}
+
+/// Returns an imperative clause for each step of a fix. A refusal's help contains these clauses, so
+/// a person reads the same steps that code follows.
+pub fn clauses(fixes: &[Fix], connection: &Connection, namespace: &str) -> Vec<String> {
+    let mut clauses = Vec::new();
+
+    // kubectl waits for a PVC's deletion, which ends only after the deletion of its pod. One call
+    // for several objects avoids that, and is shorter.
+    for step in fixes.chunk_by(Fix::can_share_call) {
+        match step {
+            // Only the refusal's own text can say what to wait for, or which volumes to restore.
+            [Fix::Wait | Fix::RestoreVolumes] => {}
+            [fix @ (Fix::Command(_) | Fix::Kubectl(_))] => {
+                clauses.push(format!("run `{}`", fix.render(connection, namespace)));
+            }
+            [fix] => clauses.push(fix.render(connection, namespace)),
+            calls => {
+                let command = kubectl(connection, namespace, &shared_arguments(calls));
+                clauses.push(format!("run `{command}`"));
+            }
+        }
+    }
+    clauses
+}
+
+/// Returns the arguments of one kubectl call that does the work of several deletions or patches.
+fn shared_arguments(calls: &[Fix]) -> String {
+    let mut names = Vec::new();
+    for call in calls {
+        if let Fix::Kubectl(KubectlCall::Delete(key) | KubectlCall::Rebind(key)) = call {
+            names.push(resource(key).replacen(' ', "/", 1));
+        }
+    }
+
+    match calls.first() {
+        Some(Fix::Kubectl(KubectlCall::Rebind(_))) => {
+            format!("patch {} -p {UNBIND}", names.join(" "))
+        }
+        _ => format!("delete {}", names.join(" ")),
+    }
+}
+
+impl Refusal {
+    /// Returns a step that code follows, but that the help does not show to a person.
+    pub fn unprinted_step(&self, connection: &Connection, namespace: &str) -> Option<String> {
+        // A long list of consents is shortened.
+        let consent = self.consents.first().cloned();
+        let mut steps = clauses(&self.fixes, connection, namespace).into_iter().chain(consent);
+        steps.find(|step| !self.help.contains(step.trim_start_matches("run ")))
     }
 }
 
@@ -187,7 +249,6 @@ impl KubectlCall {
     }
 
     fn arguments(&self) -> String {
-        const UNBIND: &str = r#"'{"spec":{"claimRef":{"uid":null,"resourceVersion":null}}}'"#;
         match self {
             Self::Delete(key) => format!("delete {}", resource(key)),
             Self::Describe(key) => format!("describe {}", resource(key)),

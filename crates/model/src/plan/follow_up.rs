@@ -18,7 +18,6 @@ pub struct FollowUp {
     /// run. Only the last one can have refusals.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stages: Vec<Plan>,
-
     /// True if the plan defers no known work, but its steps can give rise to more.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub defers_nothing: bool,
@@ -38,6 +37,9 @@ pub struct DeferredWork {
     pub moves_data: bool,
     /// The part of the moved data whose size is known.
     pub bytes_moved: u64,
+    /// The number of volumes that are deleted with the removed members.
+    #[serde(default)]
+    pub volumes_deleted: usize,
 }
 
 impl DeferredWork {
@@ -55,6 +57,12 @@ impl DeferredWork {
         if !self.removed_members.is_empty() {
             let names = Vec::from_iter(self.removed_members.iter().map(String::as_str));
             tasks.push((format!("remove {}", summarize_names(&names)), StepEffect::DeletesObject));
+        }
+
+        if self.volumes_deleted > 0 {
+            let title =
+                format!("delete {} of those members", count(self.volumes_deleted, "volume"));
+            tasks.push((title, StepEffect::DeletesData));
         }
 
         if self.restarts > 0 {

@@ -147,6 +147,9 @@ pub struct RegionMove {
     pub from: String,
     /// The pod name of the target member.
     pub to: String,
+    /// The pod name of the group's leader, which sends the copy. Empty if the leader is unknown.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub sender: String,
     /// The size of the moved replica in bytes, counted as for [`MoveSummary::moved`], or 0 if
     /// unknown.
     pub bytes: u64,

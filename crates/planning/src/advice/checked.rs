@@ -40,17 +40,19 @@ impl Advice {
             let why =
                 format!("{description} If the member will not recover, first {add}, and then run:");
             fixes.push(replace.into());
-            return Some(Self::in_steps(stack, invocation, why, fixes));
+            let background = self.background.clone();
+            return Some(Self { background, ..Self::in_steps(stack, invocation, why, fixes) });
         }
         let reason = reason.strip_prefix(&format!("{member}: ")).unwrap_or(reason);
         let mut why =
-            format!("{description} {member} cannot be replaced now: {reason}. How to fix: {help}.");
+            format!("{member} cannot be replaced now: {reason}. To resolve this, {help}.");
         let adds_members =
             plan.refusals.is_empty() && plan.steps.values().any(|step| !step.is_passive());
         let command = match rule {
             Rule::Placement if adds_members => Subcommand::Apply,
             Rule::Placement if !consents.is_empty() => {
-                why += " Warning: data loss of the member's unreplicated rows.";
+                why +=
+                    " Warning: data loss. The replacement deletes the member's unreplicated rows.";
                 why += IF_NO_RECOVERY;
                 fixes.push(Fix::Consent(consents.clone()));
                 replace
@@ -58,6 +60,6 @@ impl Advice {
             _ => Subcommand::Plan,
         };
         fixes.push(command.into());
-        Some(Self::in_steps(stack, invocation, why, fixes))
+        Some(Self::in_steps(stack, invocation, why, fixes).with_background(description))
     }
 }

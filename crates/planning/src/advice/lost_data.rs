@@ -69,9 +69,7 @@ pub(super) fn with_restore(
     );
     match other {
         Some(other) if !loss.is_permanent => {
-            let restore = invocation.expand_commands(&restore);
-            let extend = |text: String| format!("{restore} {text}");
-            Some(Advice { why: extend(other.why), problem: other.problem.map(extend), ..other })
+            Some(other.with_background(&invocation.expand_commands(&restore)))
         }
         Some(_) | None => {
             let why = format!("{restore} Then check again:");

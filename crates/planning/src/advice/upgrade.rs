@@ -37,20 +37,21 @@ pub(super) fn next(
     let failure = if needs_edit { None } else { failing_member(survey, cluster, &upgrade) };
     let why = match (reverted, failure, other) {
         (None, Some(failure), _) => {
-            format!("{summary} {failure} {way_back} To finish the upgrade, fix the cause and run:")
+            let why = format!("{failure} To finish the upgrade, fix the cause and run:");
+            let advice = Advice::new(&survey.stack, invocation, why, command);
+            return Some(advice.with_background(&format!("{summary} {way_back}")));
         }
         (_, None, Some(other)) => {
-            let extend = |text: String| format!("{summary} {way_back} {text}");
-            return Some(Advice {
-                why: extend(other.why),
-                problem: other.problem.map(extend),
-                ..other
-            });
+            return Some(other.with_background(&format!("{summary} {way_back}")));
         }
         (Some(version), ..) => {
             format!("{summary} The stack sets version {version}. To continue the rollback, run:")
         }
-        (None, None, None) => format!("{summary} {way_back} To finish the upgrade, run:"),
+        (None, None, None) => {
+            let why = "To finish the upgrade, run:".to_owned();
+            let advice = Advice::new(&survey.stack, invocation, why, command);
+            return Some(advice.with_background(&format!("{summary} {way_back}")));
+        }
     };
     Some(Advice::new(&survey.stack, invocation, why, command))
 }
@@ -75,6 +76,6 @@ fn failing_member(
             Some(_) => ("log", KubectlCall::Other(format!("logs {name}"))),
         };
         let command = call.render(&connection(stack), &stack.namespace);
-        Some(format!("{why}. Read its {what} with `{command}`."))
+        Some(format!("{why}. Read the member's {what} with `{command}`."))
     })
 }

@@ -10,6 +10,7 @@ use tsinfra_model::observed::{DatabaseView, Observed};
 use tsinfra_model::stack::addresses::ResourceAddress;
 use tsinfra_model::wording::summarize_names;
 
+use crate::desired::members::password;
 use crate::model::cluster::ClusterModel;
 use crate::survey::StackSurvey;
 
@@ -43,6 +44,16 @@ pub fn rejected_login(survey: &StackSurvey) -> Option<String> {
     survey.model().clusters.iter().find_map(|cluster| {
         let why = cluster.outage.filter(|why| why.is_login_rejected())?;
         let address = &cluster.address;
+
+        let secret = password::key(&survey.stack, cluster.declared);
+        if let Some(secret) = secret.filter(|key| !survey.observed.objects.contains_key(key)) {
+            return Some(format!(
+                "The database of {address} rejects the login, because {secret} does not exist. \
+                 Restore the Secret from a copy, or create it with the keys `user` and `password` \
+                 and the current password"
+            ));
+        }
+
         let fix = cluster.database.login_fix();
         let is_up = cluster.members().all(|member| member.has_ready_pod());
         is_up

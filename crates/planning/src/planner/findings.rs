@@ -13,6 +13,7 @@ use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::{Change, FieldConflict, Refusal};
 
 use crate::model::cluster::ClusterModel;
+use crate::model::pool::PoolModel;
 use crate::planner::input::PlanInput;
 
 pub type Changes = BTreeMap<ObjectKey, Change>;
@@ -326,6 +327,16 @@ impl RefusalDraft {
     #[must_use]
     pub fn with_fixes(self, fixes: impl IntoIterator<Item = impl Into<Fix>>) -> Self {
         Self { fixes: fixes.into_iter().map(Into::into).collect(), ..self }
+    }
+
+    /// Completes an engine's advice to add a storage member with the edit that does so.
+    #[must_use]
+    pub fn with_added_member(self, pool: Option<&PoolModel<'_>>) -> Self {
+        let Some(pool) = pool else { return self };
+
+        let change = pool.one_more_member();
+        let help = format!("{}. To add a member, {change} in [{}]", self.help, pool.address);
+        Self { help, ..self }.with_fixes([change])
     }
 
     #[must_use]

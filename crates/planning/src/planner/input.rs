@@ -6,7 +6,7 @@ use tsinfra_model::backup::contents::BackupLookup;
 use tsinfra_model::inventory::{ClusterState, InventoryItem};
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::Observed;
-use tsinfra_model::plan::fix::KubectlCall;
+use tsinfra_model::plan::fix::{self, Fix, KubectlCall};
 use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::selection::MovedGroups;
 use tsinfra_model::plan::{PlanBasis, PlanPurpose};
@@ -68,6 +68,12 @@ impl<'a> PlanInput<'a> {
 
     pub fn kubectl(&self, call: KubectlCall) -> String {
         call.render(&self.basis.connection, &self.stack.namespace)
+    }
+
+    /// Words the steps of a fix as one imperative clause, for the help of its refusal.
+    pub fn describe(&self, fixes: &[impl Clone + Into<Fix>]) -> String {
+        let fixes = Vec::from_iter(fixes.iter().cloned().map(Into::into));
+        fix::clauses(&fixes, &self.basis.connection, &self.stack.namespace).join(", then ")
     }
 
     /// True if the user passed `--consent` with this address.

@@ -102,7 +102,7 @@ pub fn intent(input: &PlanInput<'_>, plan: &Plan, parts: &ObjectOwners) -> Inven
             identity_record::store(input, cluster.name, entry);
             entry.peers = seed::peer_addresses(input.stack, cluster.declared);
             entry.upgrade = upgrade_record(input, plan, cluster);
-            entry.backups = backup_records(input, cluster.name);
+            entry.backups = backup_records(input, plan, cluster.name);
             if let Some(view) = input.observed.users.get(cluster.name) {
                 if let Ok(existing) = &view.existing {
                     entry.users.retain(|name| existing.accounts.contains_key(name));
@@ -197,7 +197,11 @@ fn note_empty_compute_members(input: &PlanInput<'_>, plan: &Plan, inventory: &mu
     }
 }
 
-fn backup_records(input: &PlanInput<'_>, cluster: &str) -> BTreeMap<String, BackupRecord> {
+fn backup_records(
+    input: &PlanInput<'_>,
+    plan: &Plan,
+    cluster: &str,
+) -> BTreeMap<String, BackupRecord> {
     let record = |backup: &BackupSpec| BackupRecord {
         repository: backup.repository.title(),
         keep: backup.keep,
@@ -205,11 +209,13 @@ fn backup_records(input: &PlanInput<'_>, cluster: &str) -> BTreeMap<String, Back
     };
     let own = input.stack.backups.values().filter(|backup| backup.cluster == cluster);
     // A backup that now names another cluster still guards this one, until it has a new backup.
+    // A removed backup guards it until the last stage, which usually has the risky steps.
     let mut records =
         input.cluster_state(cluster).map(|state| state.backups.clone()).unwrap_or_default();
     let has_own = own.clone().next().is_some();
     records.retain(|name, record| {
-        !has_own && record.before_risky_steps && input.stack.backups.contains_key(name)
+        let still_guards = input.stack.backups.contains_key(name) || plan.follow_up.is_some();
+        !has_own && record.before_risky_steps && still_guards
     });
     records.extend(own.map(|backup| (backup.name.clone(), record(backup))));
     records

@@ -70,7 +70,6 @@ fn follow_up(plan: &Plan) -> Option<Value> {
     Some(json!({
         "estimate": follow_up.estimate,
         "stages": Vec::from_iter(stages),
-
         "minimum": follow_up.minimum,
         "bounds": Bounds::new(plan),
     }))

@@ -274,7 +274,12 @@ pub fn resume_note(event: ReplanEvent<'_>) -> String {
 }
 
 /// Formats the closing lines of a run that ended early: its progress, the causes and the next step.
-pub fn halted(plan: &Plan, outcome: &ApplyOutcome, paint: Paint) -> String {
+pub fn halted(
+    plan: &Plan,
+    outcome: &ApplyOutcome,
+    progress: CommandProgress,
+    paint: Paint,
+) -> String {
     if let Some(error) = &outcome.lock_error {
         return lock_failure(error, paint);
     }
@@ -288,7 +293,7 @@ pub fn halted(plan: &Plan, outcome: &ApplyOutcome, paint: Paint) -> String {
             "\n{} the cluster has changed since this plan was created.\n",
             paint.removed("Not applied:")
         ),
-        (false, false) => format!("\n{} nothing was changed.\n", paint.removed("Not applied:")),
+        (false, false) => format!("\n{} {}.\n", paint.removed("Not applied:"), progress.describe()),
     };
     for reason in outcome.reasons(plan) {
         text.push_str(&paragraph(&reason, "  ! ", "    "));

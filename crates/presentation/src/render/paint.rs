@@ -31,7 +31,7 @@ impl Paint {
     pub fn labels(self, text: &str) -> String {
         let line = |line: &str| {
             let mut labels =
-                ["Warning:", "Next:", "Not stable:", "Unfinished upgrade:"].into_iter();
+                ["Warning:", "Problem:", "Next:", "Not stable:", "Unfinished upgrade:"].into_iter();
             match labels.find(|label| line.trim_start().starts_with(label)) {
                 Some(label) => line.replacen(label, &self.changed(label), 1),
                 None => line.to_owned(),

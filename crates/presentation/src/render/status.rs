@@ -278,12 +278,39 @@ fn colocated(counts: colocation::ColocatedGroups, terms: &EngineTerms) -> String
     lines.map(|line| wrap(&line, "  ", "    ") + "\n").collect()
 }
 
+/// The most lines of `Next:`, with its command.
+const NEXT_LINES_MAX: usize = 5;
+
 /// Formats the next command that `status` recommends, with the reason. The command has its own line
 /// for easy copying.
 pub fn next(advice: &Advice) -> String {
-    let Advice { why, command, .. } = advice;
+    let Advice { why, command, background, .. } = advice;
     let command = escape_untrusted(&truncate(command, MAX_DISPLAYED_CHARS));
-    format!("\n{}\n  {command}\n", wrap(why, "Next: ", "      "))
+    let next = |text: &str| wrap(text, "Next: ", "      ");
+
+    // An error of Kubernetes or of a database can have any length, and comes before the action.
+    let own = why.strip_prefix(background.as_str()).unwrap_or(why);
+    let mut rest = own;
+    while next(rest).lines().count() >= NEXT_LINES_MAX
+        && let Some(shorter) = without_first_sentence(rest)
+    {
+        rest = shorter;
+    }
+
+    let mut text = String::new();
+    for part in [&why[..why.len() - own.len()], &own[..own.len() - rest.len()]] {
+        if !part.is_empty() {
+            text += &format!("\n{}\n", wrap(part.trim_end(), "Problem: ", "      "));
+        }
+    }
+    format!("{text}\n{}\n  {command}\n", next(rest))
+}
+
+/// Returns `None` for a single sentence. A full stop inside backticks ends no sentence.
+fn without_first_sentence(text: &str) -> Option<&str> {
+    let mut ends = text.match_indices(". ").map(|(at, _)| at + 2);
+    let end = ends.find(|end| text[..*end].matches('`').count().is_multiple_of(2))?;
+    Some(&text[end..])
 }
 
 pub fn next_json(advice: Option<&Advice>) -> Value {

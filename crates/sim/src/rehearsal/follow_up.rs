@@ -7,10 +7,8 @@ use std::time::Duration;
 
 use tsinfra_model::diagnosis::replica::stuck_followers;
 use tsinfra_model::plan::Plan;
-
 use tsinfra_model::plan::follow_up::{ChangeEstimate, FollowUp};
 use tsinfra_model::plan::step::{StepId, Until};
-
 use tsinfra_model::world::World;
 use tsinfra_reconcile::reconcile::{
     FollowUpEstimator, ReconcileEnd, ReconcileEvent, ReconcileRequest, Reconciler, RunLimits,

@@ -15,6 +15,11 @@ use crate::stage::Run;
 
 const BYTES_PER_SECOND: f64 = 1_048_576.0;
 
+const TOLERANCE: f64 = 0.25;
+
+/// A single write can take this long on a busy host, without any interruption.
+const SLOW_WRITE: Duration = Duration::from_secs(10);
+
 /// The new members get 40% of the replicas, which makes 12 moves or more.
 const SETTINGS: &str = "data_region_group_extension_policy = \"CUSTOM\"\n\
                         default_data_region_group_num_per_database = 26\n";
@@ -38,6 +43,7 @@ fn scale_out_benchmark_migrate_from_a_saved_plan() {
         .edit("role = \"mixed\"\n", "role = \"mixed\"\nscale_out = \"migrate\"\n")
         .apply("created");
     plant.fill_regions();
+    plant.start_writing();
 
     plant.edit("\"migrate\"\nnodes = 3", "\"migrate\"\nnodes = 5");
     let reviewed = plant.eventually("the regions have no size", || {
@@ -50,10 +56,14 @@ fn scale_out_benchmark_migrate_from_a_saved_plan() {
     assert!(forecast["estimate"].is_object(), "{reviewed}");
 
     let before = plant.evidence();
-    let run = plant.assert_success("scaled out", &["apply"], plant.finish("plan.json"));
+    let run = plant.finish("plan.json");
+    let gap = plant.longest_gap();
+    let run = plant.assert_success("scaled out", &["apply"], run);
     for member in before.restarted(&plant.evidence()) {
         assert!(forecast["bounds"]["restarts"][member].is_number(), "{member}: {forecast}");
     }
+    let written = plant.stop_writing();
+    plant.assert_queried_rows(written);
     plant.run("nothing remains", &["plan", "--detailed-exitcode"]);
 
     let events = Vec::from_iter(run.text.lines().flat_map(serde_json::from_str::<Value>));
@@ -64,14 +74,19 @@ fn scale_out_benchmark_migrate_from_a_saved_plan() {
 
     let list = moves["regions"][0]["moving"]["moves"].as_array().expect("moves");
     assert!(list.len() >= 12, "{moves}");
-    report(&events, list, &forecast["stages"][0]["impact"]);
+    let total = &forecast["estimate"]["total"];
+    let warns_of_gap = total["interrupting_restarts"] != 0 || total["interrupting_moves"] != 0;
+    print_uncaptured(&format!("{written} rows were written, with a longest gap of {gap:.1?}."));
+    assert!(warns_of_gap || gap < SLOW_WRITE, "no write succeeded for {gap:?}: {total}");
+
+    compare_durations(&events, list, &forecast["stages"][0]["impact"]);
 }
 
-/// Prints the duration of the moves beside the forecast and the bound of the busiest source.
-fn report(events: &[Value], moves: &[Value], forecast: &Value) {
+/// Compares the duration of the moves with the forecast, and with the bound of the busiest sender.
+fn compare_durations(events: &[Value], moves: &[Value], forecast: &Value) {
     let mut sent: BTreeMap<&str, f64> = BTreeMap::new();
     for one in moves {
-        *sent.entry(one["from"].as_str().expect("a name")).or_default() +=
+        *sent.entry(one["sender"].as_str().expect("a leader")).or_default() +=
             one["bytes"].as_f64().expect("a size");
     }
     let bound = sent.values().copied().fold(0.0, f64::max) / BYTES_PER_SECOND;
@@ -84,13 +99,21 @@ fn report(events: &[Value], moves: &[Value], forecast: &Value) {
     }
     let took = times.iter().max().expect("an end") - times.iter().min().expect("a start");
     print_uncaptured(&format!(
-        "{} moves took {took} s. The forecast was {} s, and the busiest source needs {bound:.0} s: {sent:?}",
+        "{} moves took {took} s. The forecast was {} s, and the busiest sender needs {bound:.0} s: {sent:?}",
         moves.len(),
         forecast["estimated_seconds"]
     ));
+
+    let (took, estimate) = (took as f64, forecast["estimated_seconds"].as_f64().expect("a time"));
+    assert!((estimate - took).abs() <= took * TOLERANCE, "the forecast is wrong");
+    assert!(took <= bound * (1.0 + TOLERANCE), "the busiest sender was idle");
 }
 
 impl PodFixture {
+    fn longest_gap(&self) -> Duration {
+        self.writer.as_ref().expect("the writer is running").longest_gap()
+    }
+
     fn fill_regions(&self) {
         let python = bed::build("pods/build-client").expect("the vendor's client is installed");
         let mut client = Command::new(python);

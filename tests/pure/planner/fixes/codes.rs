@@ -306,7 +306,7 @@ pub(super) fn provoke_and_fix(user: &mut User) -> &mut User {
         }
         Rule::StaleClaim => {
             user.apply().inject(create_stale_claim).edit_stack("nodes     = 3", "nodes     = 4");
-            user.expect_fix("delete the PVC")
+            user.expect_fix("delete pvc data-history-data-3")
                 .delete("PersistentVolumeClaim/tsdb/data-history-data-3")
                 .wait()
         }
@@ -363,7 +363,7 @@ pub(super) fn provoke_and_fix(user: &mut User) -> &mut User {
 ]
 
 [cluster";
-            user.expect_fix("add volumes to the tier").edit_stack(
+            user.expect_fix("add volumes to storage.ssd").edit_stack(
                 "]
 
 [cluster.history]",

@@ -11,6 +11,8 @@ use tsinfra_model::plan::step::{Action, Expect, Step, StepId, StepName, Until};
 use tsinfra_model::plan::{Change, ChangeOperation};
 
 use super::stateful_set::Completion;
+use crate::desired::members::password;
+use crate::desired::services;
 use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
 use crate::model::roster::RosterPool;
@@ -233,6 +235,10 @@ fn add_change_step(
     if object.exposes {
         effect.weakens = Some(Protection::Isolation);
     }
+    // Once the Secret exists again, a later plan takes its new password for a requested one.
+    if replaces_lost_password(input, key) {
+        effect.weakens = Some(Protection::UnrequestedAccess);
+    }
     let title = if orphaned.is_empty() {
         format!("{verb} {key}")
     } else {
@@ -248,6 +254,19 @@ fn add_change_step(
     let step = Step::immediate(action, effect, title, because, after, timeout_seconds);
     let step = Step { expects, until, repair, ..step };
     Some(stateful_set::add_step(input, plan, key, id, step))
+}
+
+/// True if `key` is a generated Secret that was deleted while clients may use its password.
+fn replaces_lost_password(input: &PlanInput<'_>, key: &ObjectKey) -> bool {
+    if key.kind != Kind::Secret || !input.observed.has_lost(key) {
+        return false;
+    }
+
+    input.stack.clusters.values().any(|cluster| {
+        let service = services::client_key(input.stack, cluster);
+        let mut secrets = password::keys(input.stack, cluster);
+        input.observed.objects.contains_key(&service) && secrets.any(|secret| secret == *key)
+    })
 }
 
 /// Starts the pods of a pool whose members wait for the files of a backup. Returns the step after

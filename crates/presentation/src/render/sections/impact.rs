@@ -29,6 +29,13 @@ pub(crate) fn text(plan: &Plan, paint: Paint) -> String {
         return String::new();
     }
     let (title, rows) = (title(plan), rows(plan));
+
+    // The refused part has no steps, so a table would only repeat "unknown".
+    let has_figure = |row: &ImpactRow| row.label != DURATION && row.value != UNKNOWN;
+    if !plan.refusals.is_empty() && !rows.iter().any(has_figure) {
+        return "\nImpact: unknown, because the plan is refused.\n".to_owned();
+    }
+
     let is_risk = |row: &&ImpactRow| row.label != DURATION && !NO_IMPACT.contains(&&*row.value);
     let duration = rows.iter().find(|row| row.label == DURATION).map_or("", |row| &row.value);
     if !rows.iter().any(|row| is_risk(&row)) {
@@ -81,6 +88,7 @@ pub(crate) fn title(plan: &Plan) -> String {
             let first = plan.stage_number();
             format!("Impact of stages {first} to {}", first + estimate.follow_up_plans)
         }
+        Some(estimate) if estimate.follow_up_plans == 1 => "Impact of both stages".to_owned(),
         Some(estimate) => format!("Impact of all {} stages", estimate.follow_up_plans + 1),
         None => "Known impact (later stages have no forecast, and can add to it)".to_owned(),
     }
@@ -105,7 +113,7 @@ fn all_rows(plan: &Plan) -> Vec<ImpactRow> {
     let mut rows = Vec::new();
     for (own, total) in own.into_iter().zip(rows_of(plan, &plan.total_impact())) {
         let is_uncertain = plan.has_uncertain_moves && own.label == DATA_MOVED;
-        let value = if plan.has_unknown_stages() {
+        let value = if plan.has_unknown_stages() || !plan.refusals.is_empty() {
             minimum(&total)
         } else if is_uncertain && NO_IMPACT.contains(&total.value.as_str()) {
             "unknown; if a restarted member changes its node, a later stage can move replicas apart"

@@ -113,6 +113,11 @@ fn short_title(step: &Step) -> &str {
 }
 
 impl StepGroup<'_> {
+    /// True if no other step lies between the steps of the group.
+    fn is_run(&self) -> bool {
+        self.numbers.windows(2).all(|pair| pair[0] + 1 == pair[1])
+    }
+
     fn title(&self, plan: &Plan) -> String {
         let first = &plan.steps[self.steps[0]];
         let Some(position) = self.position else { return short_title(first).to_owned() };
@@ -175,14 +180,20 @@ pub(crate) fn list(plan: &Plan) -> String {
         (true, true) => format!("Steps of stage {}", plan.stage_number()),
         (true, false) => "Steps".to_owned(),
     };
-    let heading = format!("{subject} (`--full` lists each step, with waits and timeouts):");
+    let legend = match groups.iter().find(|group| !group.is_run()) {
+        Some(group) => {
+            let first = group.numbers[0];
+            format!("`{first}+` is step {first} and similar later steps; `--full` lists each step")
+        }
+        None => "`--full` lists each step, with waits and timeouts".to_owned(),
+    };
+    let heading = format!("{subject} ({legend}):");
     let mut text = format!("\n{}", paragraph(&heading, "", "  "));
 
     for group in &groups {
         // The numbers of a kind that alternates with others would not fit in front of the title.
         let numbers = ranges(&group.numbers).replace(", ", "-");
-        let is_run = group.numbers.windows(2).all(|pair| pair[0] + 1 == pair[1]);
-        let label = if is_run { numbers } else { format!("{}+", group.numbers[0]) };
+        let label = if group.is_run() { numbers } else { format!("{}+", group.numbers[0]) };
         text.push_str(&paragraph(&group.title(plan), &format!("{label:>5}  "), "       "));
 
         // The impact already describes the moves.

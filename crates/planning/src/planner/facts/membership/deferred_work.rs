@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use db_engine::cluster::{Role, ScaleOut};
 use db_engine::database_change::DatabaseCondition;
 use db_engine::engine::Rebalancing;
+use tsinfra_model::diagnosis::replica::stuck_followers;
+use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::plan::Plan;
 use tsinfra_model::plan::follow_up::DeferredWork;
 use tsinfra_model::plan::operation::Operation;
@@ -14,11 +16,10 @@ use crate::model::cluster::ClusterModel;
 use crate::model::member::MemberModel;
 use crate::model::pool::PoolModel;
 use crate::model::roster::RosterFilter;
-use crate::planner::facts::storage::claims;
+use crate::planner::facts::storage::claims::{self, DeletionEffect};
 use crate::planner::input::PlanInput;
 
 /// True if the plan can leave replicas to rebalance or to separate, although it defers nothing.
-
 pub fn may_leave_moves(input: &PlanInput<'_>, plan: &Plan) -> bool {
     if *input.operation != Operation::Apply {
         return false;
@@ -27,16 +28,21 @@ pub fn may_leave_moves(input: &PlanInput<'_>, plan: &Plan) -> bool {
     let recounted = with_new_replica_counts(input, plan);
     input.model.clusters.iter().filter(|cluster| keeps_placement(cluster)).any(|cluster| {
         recounted.contains(cluster.name)
-            || changes_storage_members(plan, cluster)
+            || leaves_balance_open(input, plan, cluster)
             || changes_unknown_placement(input, plan, cluster)
     })
 }
 
-/// True if members join or leave. The next plan judges the balance among the resulting members.
-fn changes_storage_members(plan: &Plan, cluster: &ClusterModel<'_>) -> bool {
+/// True if members join or leave, and only the next plan can balance the resulting members.
+fn leaves_balance_open(input: &PlanInput<'_>, plan: &Plan, cluster: &ClusterModel<'_>) -> bool {
+    // A plan moves no group with a stuck replica.
+    let skips_groups = !stuck_followers(input.observed, &cluster.database).is_empty();
+
     let name = plan.called(cluster.name);
-    let mut impacts = plan.impacts.iter().filter(|impact| impact.cluster == name);
-    impacts.any(|impact| impact.joining > 0 || !impact.departing.is_empty())
+    plan.impacts.iter().filter(|impact| impact.cluster == name).any(|impact| {
+        let is_balanced = plan.rebalances(impact) && !skips_groups;
+        !impact.departing.is_empty() || impact.joining > 0 && !is_balanced
+    })
 }
 
 /// True if the plan changes a pool while members are down, which hides the placement.
@@ -52,8 +58,8 @@ fn changes_unknown_placement(
     is_down && cluster.sets().any(|set| plan.changes.contains_key(set))
 }
 
-/// True if a restarted member can start beside another replica of its groups. The stack's `spread`
-/// then makes the next plan move the replicas apart.
+/// True if a restarted storage member can start on a different node. With `spread`, the next plan
+/// may then have to move replicas apart.
 pub fn may_colocate_replicas(input: &PlanInput<'_>, plan: &Plan) -> bool {
     if *input.operation != Operation::Apply {
         return false;
@@ -69,9 +75,9 @@ pub fn may_colocate_replicas(input: &PlanInput<'_>, plan: &Plan) -> bool {
     let spread = clusters.filter(|cluster| cluster.declared.spread.is_some());
     spread
         .filter(|cluster| keeps_placement(cluster))
-        .flat_map(|cluster| cluster.roster.members(RosterFilter::Current))
-        .filter(|member| restarted.contains(member.key.name.as_str()))
-        .any(|member| member.entry.is_none_or(|entry| entry.regions > 0) && can_change_node(member))
+        .flat_map(|cluster| cluster.roster.managed_pools().filter(|pool| pool.role.stores_data()))
+        .flat_map(|pool| pool.all_members(RosterFilter::Current))
+        .any(|member| restarted.contains(member.key.name.as_str()) && can_change_node(member))
 }
 
 /// True if the stack has a rule for the placement of replicas, which tsinfra enforces with moves.
@@ -126,6 +132,41 @@ pub fn find(input: &PlanInput<'_>, plan: &Plan) -> DeferredWork {
     work
 }
 
+/// Returns the PVCs whose data a whole apply deletes with the surplus members, in whichever stage.
+pub fn claims_at_risk(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> BTreeSet<ObjectKey> {
+    let members = members_to_remove(cluster).into_iter();
+    members.flat_map(|(_, member)| deleted_claims(input, member)).cloned().collect()
+}
+
+/// Returns the surplus members that the database lists, if a successful apply removes them all.
+fn members_to_remove<'a>(cluster: &'a ClusterModel<'_>) -> Vec<(Role, &'a MemberModel<'a>)> {
+    let mut members = Vec::new();
+
+    for pool in cluster.roster.managed_pools() {
+        for member in pool.all_members(RosterFilter::Surplus) {
+            let Some(entry) = member.entry else { continue };
+
+            // An apply succeeds although it keeps a member that was scaled away. That member can
+            // block the drain of all others.
+            if !pool.is_retired() && member.pod.is_none() && !entry.is_reachable() {
+                return Vec::new();
+            }
+            members.push((pool.role, member));
+        }
+    }
+    members
+}
+
+fn deleted_claims<'a>(
+    input: &PlanInput<'_>,
+    member: &'a MemberModel<'_>,
+) -> impl Iterator<Item = &'a ObjectKey> {
+    let is_purged =
+        |claim| matches!(claims::deletion_effect(input, claim), DeletionEffect::Purged(..));
+    let purged = member.storage.iter().filter(move |volume| volume.claim.is_some_and(is_purged));
+    purged.map(|volume| &volume.key)
+}
+
 fn add_removals(
     input: &PlanInput<'_>,
     cluster: &ClusterModel<'_>,
@@ -133,14 +174,8 @@ fn add_removals(
     keeps_data: bool,
     work: &mut DeferredWork,
 ) {
-    let surplus = Vec::from_iter(cluster.roster.managed_pools().flat_map(|pool| {
-        let listed =
-            pool.all_members(RosterFilter::Surplus).filter(|member| member.entry.is_some());
-        listed.map(|member| (pool.role, member))
-    }));
-    // A drain can need every surplus member to be up, so no removal is certain otherwise.
-    let mut entries = surplus.iter().filter_map(|(_, member)| member.entry);
-    if surplus.is_empty() || entries.any(|entry| !entry.is_reachable()) {
+    let surplus = members_to_remove(cluster);
+    if surplus.is_empty() {
         return;
     }
 
@@ -149,6 +184,7 @@ fn add_removals(
             continue;
         }
         work.removed_members.push(member.key.name.clone());
+        work.volumes_deleted += deleted_claims(input, member).count();
         if keeps_data
             && role != Role::Control
             && member.entry.is_some_and(|entry| entry.regions > 0)

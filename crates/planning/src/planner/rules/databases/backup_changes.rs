@@ -128,13 +128,19 @@ pub fn check_removed(
             .any(|backup| backup.cluster == cluster && backup.before_risky_steps);
         if record.before_risky_steps && !is_replaced {
             let reason = format!(
-                "`before_risky_steps` requires a backup of {address} before this plan, but the \
+                "`before_risky_steps` requires a backup of {address} before this change, but the \
                  stack no longer declares {consent} for that cluster"
             );
+            let declare = if input.stack.clusters.contains_key(cluster) {
+                format!("declare {consent} again")
+            } else {
+                format!(
+                    "declare the backup and its cluster again. `tsinfra destroy STACK --target \
+                     {address}` deletes a cluster after its backup"
+                )
+            };
             let help = format!(
-                "declare the backup and its cluster again. `tsinfra destroy STACK --target \
-                 {address}` deletes a cluster after its backup. To continue without a new backup, \
-                 confirm with --consent {consent}"
+                "{declare}. To continue without a new backup, confirm with --consent {consent}"
             );
             found.require_consent(
                 input,

@@ -178,11 +178,39 @@ pub fn check_safety_backup(
         return Checked { value: None, findings: found };
     }
     let members = safety_backup_members(input, backup, cluster);
-    found.conclude(
-        &address,
-        Rule::Backup,
-        members.map_err(|refusal| refusal.with_consents([&address])),
+    found.conclude(&address, Rule::Backup, members)
+}
+
+/// Has a value if a later stage will take a safety backup. Refuses only what no stage can change.
+pub fn check_later_backup(
+    input: &PlanInput<'_>,
+    backup: &BackupSpec,
+    cluster: &ClusterModel<'_>,
+) -> Checked<()> {
+    let (mut found, address) = (Findings::default(), backup.address());
+    if !backup.before_risky_steps || found.use_consent(input, &address) {
+        return Checked { value: None, findings: found };
+    }
+
+    found.note_for(
+        cluster.sets(),
+        format!(
+            "This plan first checks the repository of {address}. A later stage takes the backup \
+             that `before_risky_steps` requires."
+        ),
+    );
+    let supported = release_limits::check_running(cluster)
+        .map_err(|unsupported| safety_refusal(backup, &unsupported.reason));
+    found.conclude(&address, Rule::Backup, supported)
+}
+
+fn safety_refusal(backup: &BackupSpec, why: &str) -> RefusalDraft {
+    let address = backup.address();
+    RefusalDraft::new(
+        format!("`before_risky_steps` requires a backup before this change, but {why}"),
+        format!("to continue without a new backup, confirm with --consent {address}"),
     )
+    .with_consents([address])
 }
 
 /// Returns the members that export a safety backup, or why it cannot be taken.
@@ -191,13 +219,9 @@ fn safety_backup_members(
     backup: &BackupSpec,
     cluster: &ClusterModel<'_>,
 ) -> Result<StorageMembers, RefusalDraft> {
-    let required = "`before_risky_steps` requires a backup before this plan";
-    let skip =
-        format!("continue without a new backup, confirm with --consent {}", backup.address());
-    let refuse =
-        |why: String| RefusalDraft::new(format!("{required}, but {why}"), format!("to {skip}"));
-    release_limits::check_running(cluster).map_err(|unsupported| refuse(unsupported.reason))?;
-    exporting_members(input, cluster).map_err(|why| refuse(why.to_string()))
+    release_limits::check_running(cluster)
+        .map_err(|unsupported| safety_refusal(backup, &unsupported.reason))?;
+    exporting_members(input, cluster).map_err(|why| safety_refusal(backup, &why.to_string()))
 }
 
 /// True if the members run different images, and the database cannot list its databases until the

@@ -16,7 +16,6 @@ use tsinfra_model::wording::summarize_names;
 
 use crate::desired::{members, secret_settings};
 use crate::model::cluster::ClusterModel;
-use crate::model::pool::PoolModel;
 use crate::model::roster::RosterPool;
 use crate::planner::facts;
 use crate::planner::facts::databases::database;
@@ -250,8 +249,8 @@ pub fn pending_changes(
     let refuse = |refused: Vec<Unsupported>| {
         for unsupported in refused {
             let pool = if unsupported.needs_member { cluster.storage_pools().next() } else { None };
-            let larger = pool.map(PoolModel::one_more_member);
-            let refusal = RefusalDraft::from(unsupported).with_fixes(larger);
+
+            let refusal = RefusalDraft::from(unsupported).with_added_member(pool);
             findings.refuse(&cluster.address, Rule::Database, refusal);
         }
     };

@@ -65,7 +65,7 @@ pub fn warn(input: &PlanInput<'_>) -> Findings {
     // The copy of a drill has no clients.
     exposed_default_passwords(input.stack)
         .filter(|_| !input.operation.is_drill())
-        .for_each(|warning| found.warn(format!("{warning}")));
+        .for_each(|warning| found.warn(warning));
     found
 }
 

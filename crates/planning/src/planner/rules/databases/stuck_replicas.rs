@@ -135,13 +135,21 @@ fn spare_member<'a>(
         "a replica on {} is stuck, and no other member can hold a copy while it is rebuilt",
         host(&follower.address)
     );
-    let help = "increase `nodes` of a storage pool by 1, and run `tsinfra apply STACK`. Then \
-                repeat the repair. You can remove the new member afterwards";
-    let larger = cluster.storage_pools().next().map(|pool| {
+    let pool = cluster.storage_pools().next();
+    let larger = pool.map(|pool| {
         // The stack may declare the spare member already.
         let nodes = pool.replicas().max(pool.live_size() + 1);
-        Fix::Edit(StackChange::SetNodes { pool: pool.address.clone(), nodes })
+        StackChange::SetNodes { pool: pool.address.clone(), nodes }
     });
-    Err(RefusalDraft::new(reason, help)
-        .with_fixes(larger.into_iter().chain([Subcommand::Apply.into()])))
+    let edit = match pool.zip(larger.as_ref()) {
+        Some((pool, change)) => format!("{change} in [{}]", pool.address),
+        None => "add a storage pool".to_owned(),
+    };
+
+    let apply = Subcommand::Apply;
+    let help = format!(
+        "{edit}, and run `{apply}`. Then repeat the repair. You can remove the new member afterwards"
+    );
+    let fixes = larger.into_iter().map(Fix::Edit).chain([apply.into()]);
+    Err(RefusalDraft::new(reason, help).with_fixes(fixes))
 }

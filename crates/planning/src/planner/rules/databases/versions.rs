@@ -61,16 +61,20 @@ pub fn check(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
     };
     if cluster.pools.iter().any(changes_members) || cluster.roster.has_retired_pools() {
         let resized = cluster.pools.iter().filter(|pool| changes_members(pool));
-        let reverts = resized.filter_map(|pool| {
-            let nodes = pool.live_size();
-            (nodes > 0).then(|| StackChange::SetNodes { pool: pool.address.clone(), nodes })
-        });
+        let (mut reverts, mut edits) = (Vec::new(), String::new());
+        for pool in resized.filter(|pool| pool.live_size() > 0) {
+            let revert =
+                StackChange::SetNodes { pool: pool.address.clone(), nodes: pool.live_size() };
+            edits += &format!("{revert} in [{}], ", pool.address);
+            reverts.push(revert);
+        }
+
         found.block_with_fixes(
             address,
             rule,
             format!("cannot add or remove members during the {change} from {from} to {to}"),
             format!(
-                "revert the pools and their `nodes` to match Kubernetes, and apply only the new \
+                "{edits}revert any added or removed pool, and apply only the new \
                  version. Change the pools after the {change}"
             ),
             reverts,

@@ -79,7 +79,8 @@ pub fn refusal(
             );
             RefusalDraft { help, ..refusal }.with_fixes([cancel])
         }
-        DepartureError::Engine(unsupported) => match stranded_help(input, shrinking) {
+        DepartureError::Engine(unsupported) => match stranded_help(input, shrinking, &keep_members)
+        {
             Some(help) => RefusalDraft::new(unsupported.reason, help).with_fixes([keep_members]),
             // Without a StatefulSet, nothing starts a missing pod.
             None if shrinking.live.is_none() => {
@@ -145,14 +146,17 @@ fn with_stopped_members(
 }
 
 /// Returns the fix if a member cannot recover before the scale-in, because its node is taken.
-fn stranded_help(input: &PlanInput<'_>, shrinking: &ShrinkingPool<'_>) -> Option<String> {
+fn stranded_help(
+    input: &PlanInput<'_>,
+    shrinking: &ShrinkingPool<'_>,
+    keep_members: &StackChange,
+) -> Option<String> {
     let set = &input.model.pool(&shrinking.pool.stateful_set)?.stateful_set;
     let layout =
         PoolLayout::new(input.observed, shrinking.cluster.name, set, &shrinking.live?.value);
     Some(format!(
-        "{} Add such a node, or set nodes = {} and apply, which lets members share a node. \
+        "{} Add such a node, or {keep_members} and apply, which lets members share a node. \
          Then scale in again",
-        describe_stranded(layout.stranded_member()?),
-        shrinking.current_replicas
+        describe_stranded(layout.stranded_member()?)
     ))
 }

@@ -212,6 +212,9 @@ pub fn refuse_concurrent_changes(
     for pool in lost.cluster.pools.iter().filter(is_affected) {
         let (current, wanted) = (pool.live_replicas(), i64::from(pool.replicas()));
         if current > wanted {
+            let keep =
+                StackChange::SetNodes { pool: pool.address.clone(), nodes: pool.live_size() };
+            let replace = Subcommand::Replace(lost.pod.name.clone());
             found.block_with_fixes(
                 &pool.address,
                 Rule::ScaleIn,
@@ -219,14 +222,8 @@ pub fn refuse_concurrent_changes(
                     "cannot scale in from {current} members to {wanted} while {} is down",
                     lost.pod.name
                 ),
-                format!("set nodes = {current}, replace the member, then lower `nodes`"),
-                [
-                    Fix::Edit(StackChange::SetNodes {
-                        pool: pool.address.clone(),
-                        nodes: u32::try_from(current).unwrap_or(u32::MAX),
-                    }),
-                    Subcommand::Replace(lost.pod.name.clone()).into(),
-                ],
+                format!("{keep}, run `{replace}`, then lower `nodes`"),
+                [Fix::Edit(keep), replace.into()],
             );
         }
     }
@@ -281,8 +278,9 @@ fn check_empty_volumes(input: &PlanInput<'_>, found: &mut Findings) {
                 "{name} has a new, empty volume, but the database still expects the member that \
                  used the old volume"
             );
+            let replace = Subcommand::Replace(name.clone());
             let help = format!(
-                "run `tsinfra replace STACK {name}`. That command first checks for data without another \
+                "run `{replace}`. That command first checks for data without another \
                  replica. The pod then joins as a new member, and the other members rebuild the \
                  replicas that have a copy"
             );
@@ -298,7 +296,7 @@ fn check_empty_volumes(input: &PlanInput<'_>, found: &mut Findings) {
             }
             let refusal = RefusalDraft::new(reason, help)
                 .with_remedy(name, MemberFix::Replace)
-                .with_fixes([Subcommand::Replace(name.clone())]);
+                .with_fixes([replace]);
             found.refuse(&pool.address, Rule::Replace, refusal);
         }
     }

@@ -43,6 +43,10 @@ pub fn refuse_restart(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
                     .any(|node| placed.reaches(node) && layout.mismatch(node).is_none());
             let zone = placed.volumes.iter().find_map(|volume| zone_of_volume(volume));
             let fix = zone.filter(|_| is_crowded).map(|zone| Fix::AddNode(zone.to_string()));
+            let help = match &fix {
+                Some(_) => format!("{}. Alternatively, {help}", input.describe(fix.as_slice())),
+                None => help,
+            };
             found.block_with_fixes(set, Rule::Quorum, reason, help, fix);
             break;
         }

@@ -103,6 +103,10 @@ fn capacity_refusal(
                 fixes.push(StackChange::AddVolumes(nodes.input.stack.tier_address(&storage.tier)));
             }
         }
+        let help = match fixes.as_slice() {
+            [] => help,
+            fixes => format!("{help}. To do so, {}", input.describe(fixes)),
+        };
         RefusalDraft::new(reason, help).with_consents(consents).with_fixes(fixes)
     })
 }

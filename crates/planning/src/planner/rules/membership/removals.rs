@@ -300,19 +300,12 @@ pub fn refuse_other_changes(
             );
             return found;
         }
-        found.block_with_fixes(
-            input.stack.pool_address(name, &pool.name),
-            Rule::ScaleIn,
-            reason,
-            format!(
-                "set nodes = {} and apply the other changes first, then scale in",
-                shrinking.current_replicas
-            ),
-            [StackChange::SetNodes {
-                pool: input.stack.pool_address(name, &pool.name),
-                nodes: shrinking.current_replicas,
-            }],
-        );
+
+        let address = input.stack.pool_address(name, &pool.name);
+        let keep =
+            StackChange::SetNodes { pool: address.clone(), nodes: shrinking.current_replicas };
+        let help = format!("{keep} and apply the other changes first, then scale in");
+        found.block_with_fixes(address, Rule::ScaleIn, reason, help, [keep]);
     }
     found
 }

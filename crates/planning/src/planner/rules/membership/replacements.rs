@@ -48,7 +48,7 @@ pub fn refusal(
             "its pod is ready, but the database does not report it as running",
             "check `tsinfra status STACK`. The member may just need more time to start",
         ),
-        ReplacementError::InSecondCluster => second_cluster_refusal(lost),
+        ReplacementError::InSecondCluster => second_cluster_refusal(input, lost),
         ReplacementError::OldTemplate => RefusalDraft::new(
             "its pod template is from an older tsinfra version, so on an empty volume it would \
              bootstrap a second cluster",
@@ -77,7 +77,7 @@ pub fn refusal(
                     separate_pool(lost)
                 );
             }
-            RefusalDraft::from(unsupported).with_fixes([lost.pool.one_more_member()])
+            RefusalDraft::from(unsupported).with_added_member(Some(lost.pool))
         }
         ReplacementError::Engine(mut unsupported) => {
             unsupported.help.extend(second_loss_help(input, lost));
@@ -125,19 +125,20 @@ fn second_loss_help(input: &PlanInput<'_>, lost: &DeadMember<'_>) -> Option<Stri
     })
 }
 
-fn second_cluster_refusal(lost: &DeadMember<'_>) -> RefusalDraft {
+fn second_cluster_refusal(input: &PlanInput<'_>, lost: &DeadMember<'_>) -> RefusalDraft {
     let claims = lost.member.claims.iter().map(|(key, _)| *key);
-    let names = Vec::from_iter(claims.clone().map(|key| key.name.as_str())).join(", ");
+    let fixes = Vec::from_iter(claims.chain([&lost.pod]).map(Fix::delete));
 
     RefusalDraft::new(
         "its pod is ready on a new volume, although this database has not admitted it, so it has \
          probably joined a second cluster",
         format!(
-            "if you do not need the rows that clients may have written to that cluster, delete the \
-             member's PVCs ({names}) and its pod. Then replace the member"
+            "if you do not need the rows that clients may have written to that cluster, {}. Then \
+             replace the member",
+            input.describe(&fixes)
         ),
     )
-    .with_fixes(claims.chain([&lost.pod]).map(Fix::delete))
+    .with_fixes(fixes)
 }
 
 /// Refuses to replace a member while its database is down. Suggests `apply --target`, because a
@@ -230,8 +231,8 @@ pub fn refuse_members_without_seed(input: &PlanInput<'_>, seed: &DeadMember<'_>)
         let replace = Subcommand::Replace(seed.pod.name.clone());
         let refusal = if pool.address == seed.pool.address {
             let nodes = new.ordinal;
-            let help = format!("set nodes = {nodes}, run `{replace}`, then increase `nodes`");
             let edit = StackChange::SetNodes { pool: pool.address.clone(), nodes };
+            let help = format!("{edit}, run `{replace}`, then increase `nodes`");
             RefusalDraft::new(reason, help).with_fixes([Fix::Edit(edit), replace.into()])
         } else {
             RefusalDraft::new(reason, format!("first run `{replace}`")).with_fixes([replace])

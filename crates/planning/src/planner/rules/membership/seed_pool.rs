@@ -79,6 +79,7 @@ pub fn refuse_seed_change(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> 
     // If the state is lost, only the pool's declaration has the address of an imported seed node.
     let restore = undeclared_pool_of(input, cluster, was)
         .map(|pool| StackChange::RestorePool(input.stack.pool_address(cluster.name, pool)));
+    let edit = restore.as_ref().map_or_else(String::new, |restore| format!("{restore}, "));
     found.block_with_fixes(
         &cluster.address,
         Rule::Founder,
@@ -87,7 +88,7 @@ pub fn refuse_seed_change(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> 
              empty and bootstrap a second cluster"
         ),
         format!(
-            "keep the pool of {was} unchanged, and do not add a `control` pool to a cluster that \
+            "{edit}keep the pool of {was} unchanged, and do not add a `control` pool to a cluster that \
              has a `mixed` pool. If you only renamed the pool, add a [[moved]] block"
         ),
         restore,
@@ -132,10 +133,7 @@ fn check_seed_migration(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Fi
     }
     let old = input.stack.pool_address(cluster.name, &old.name);
     let fix = cluster.restore_pool(old.clone());
-    let edit = match fix {
-        StackChange::RestoreSeedPool { .. } => fix.to_string(),
-        _ => format!("declare {old} instead of the new pool"),
-    };
+
     found.block_with_fixes(
         &cluster.address,
         Rule::Founder,
@@ -146,7 +144,7 @@ fn check_seed_migration(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Fi
             host(&departing.address)
         ),
         format!(
-            "{edit}, and recover the database first (see `tsinfra status STACK`). If you only \
+            "{fix}, and recover the database first (see `tsinfra status STACK`). If you only \
              renamed the pool, add a [[moved]] block"
         ),
         [fix],
@@ -189,7 +187,7 @@ fn check_seed_pool(input: &PlanInput<'_>, found: &mut Findings, cluster: &Cluste
                 pool.title
             ),
             format!(
-                "declare {old} instead of this pool, and apply. You can migrate back after that \
+                "{fix}, and apply. You can migrate back after that \
                  apply has finished"
             ),
             [fix],

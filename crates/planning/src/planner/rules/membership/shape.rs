@@ -136,7 +136,11 @@ fn check_scale_out(found: &mut Findings, pool: &PoolModel<'_>) {
         let can_migrate =
             engine.check_scale_out(ScaleOut::Migrate, &cluster.settings, pool.topology).is_ok();
         let fix = can_migrate.then(|| StackChange::MigrateOnScaleOut(address.clone()));
-        found.block_with_fixes(address, Rule::ScaleOut, unsupported.reason, unsupported.help, fix);
+        let help = match &fix {
+            Some(fix) => format!("{}. To use `migrate`, {fix}", unsupported.help),
+            None => unsupported.help,
+        };
+        found.block_with_fixes(address, Rule::ScaleOut, unsupported.reason, help, fix);
     } else {
         found.note_for(
             [&pool.stateful_set],

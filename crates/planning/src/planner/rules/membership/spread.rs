@@ -96,13 +96,14 @@ fn check_old_node_spread(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Finding
     let nodes = u32::try_from(existing).unwrap_or(u32::MAX);
     let grows = nodes < pool.replicas() && pool.live_replicas() < i64::from(pool.replicas());
     if grows && layout.nodes().next().is_some() && too_few_nodes(&layout).is_some() {
+        let keep = StackChange::SetNodes { pool: pool.address.clone(), nodes };
         found.block_with_fixes(
             &pool.address,
             Rule::Spread,
             "the new members would stay Pending, because the running pods keep `spread = \
              \"node\"` until they restart",
-            format!("set nodes = {nodes}, and apply the change of `spread` first"),
-            [StackChange::SetNodes { pool: pool.address.clone(), nodes }],
+            format!("{keep}, and apply the change of `spread` first"),
+            [keep],
         );
     }
     found

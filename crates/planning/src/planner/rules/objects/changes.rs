@@ -92,8 +92,10 @@ fn refuse_foreign(input: &PlanInput<'_>, found: &mut Findings, key: &ObjectKey, 
         ),
         Some(owner) => RefusalDraft::new(
             describe_owner(owner, &input.stack.name),
-            "rename the stack, cluster, pool or tier, or delete that object if it is no longer \
-             needed",
+            format!(
+                "rename the stack, cluster, pool or tier. If that object is no longer needed, {}",
+                input.describe(&[Fix::delete(key)])
+            ),
         )
         .with_fixes([Fix::delete(key)]),
         // The object may be part of a running database, as after an eject.

@@ -80,8 +80,7 @@ fn refuse_partial_data(
         return false;
     }
     let kept = cluster.pools.iter().flat_map(|pool| pool.mounted_claims());
-    let (kept, fixes): (Vec<&str>, Vec<Fix>) =
-        kept.map(|(claim, _)| (claim.name.as_str(), Fix::delete(claim))).unzip();
+    let fixes = Vec::from_iter(kept.map(|(claim, _)| Fix::delete(claim)));
     found.block_with_fixes(
         &cluster.address,
         Rule::KeptClaims,
@@ -90,9 +89,9 @@ fn refuse_partial_data(
             summarize_names(&deleted)
         ),
         format!(
-            "to start with an empty database, delete the remaining PVCs ({}) or give the cluster \
-             a different name. Of their data, {}",
-            summarize_names(&kept),
+            "to start with an empty database, give the cluster a different name, or {} to delete \
+             the remaining PVCs. Of their data, {}",
+            input.describe(&fixes),
             copies::of_cluster(input, cluster.name)
         ),
         fixes,
@@ -129,24 +128,15 @@ fn refuse_undeclared_pools(
             && cluster.departing_seed.is_none()
             && pool.members.iter().any(|member| member.has_intact_data())
     });
-    // A PVC does not record whether its pool was the seed pool, so the advice is conditional.
-    let role_advice = joined_seed_pool.map_or_else(String::new, |seed_pool| {
-        format!(
-            " If the pool was the seed pool, give it the role `storage`, and keep [{}].",
-            seed_pool.address
-        )
-    });
+
     for (pool, claims) in retained {
         let address = input.stack.pool_address(cluster.name, pool);
+        // A PVC does not record whether its pool was the seed pool, so the advice is conditional.
         let fix = match joined_seed_pool {
             Some(_) => StackChange::RestoreBesideSeedPool(address.clone()),
             None => cluster.restore_pool(address.clone()),
         };
-        let edit = match fix {
-            // `role_advice` follows in its own sentence.
-            StackChange::RestoreBesideSeedPool(_) => StackChange::RestorePool(address.clone()),
-            _ => fix.clone(),
-        };
+
         found.block_with_fixes(
             &address,
             Rule::KeptClaims,
@@ -156,8 +146,8 @@ fn refuse_undeclared_pools(
                 claims.join(", ")
             ),
             format!(
-                "{edit}, or delete the pool's PVCs if you do not need their data \
-                 ({}).{role_advice} To rename the pool, apply it under its old name first, then \
+                "{fix}, or delete the pool's PVCs if you do not need their data \
+                 ({}). To rename the pool, apply it under its old name first, then \
                  add a [[moved]] block",
                 copies::of_cluster(input, cluster.name)
             ),

@@ -70,7 +70,8 @@ pub fn missing_claim_refusal(member: &IncompleteMember, input: &PlanInput<'_>) -
         )
     } else {
         format!(
-            "if the missing volume is lost, delete {kept} as well, so that the member {}",
+            "if the missing volume is lost, {} to delete {kept} as well, so that the member {}",
+            input.describe(&Vec::from_iter(member.kept.iter().map(Fix::delete))),
             empty_start_help(&pod.name)
         )
     };
@@ -210,13 +211,12 @@ pub fn rebind_help(input: &PlanInput<'_>, claims: &[ObjectKey], pvc_names: &str)
         claims.iter().filter_map(|claim| previous_volume(input, claim)).collect();
     let volumes: Vec<String> = volumes.into_iter().map(ToString::to_string).collect();
     let have = if volumes.len() == 1 { "holds" } else { "hold" };
-    let which = if volumes.len() == 1 { "Run" } else { "For the first volume, run" };
-    rebind_calls(input, claims).into_iter().next().map(|first| {
+    let calls = rebind_calls(input, claims);
+    (!calls.is_empty()).then(|| {
         format!(
-            "to rebind {pvc_names}, remove `uid` and `resourceVersion` from spec.claimRef of {}, \
-             which still {have} the data. {which} `{}`",
+            "to rebind {pvc_names} to {}, which still {have} the data, {}",
             volumes.join(" and "),
-            input.kubectl(first)
+            input.describe(&calls)
         )
     })
 }

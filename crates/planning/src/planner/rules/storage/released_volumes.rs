@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use tsinfra_model::k8s::object::ObjectKey;
+use tsinfra_model::plan::fix::StackChange;
 use tsinfra_model::stack::{Recycle, Tier};
 
 use crate::desired::preparation;
@@ -56,23 +57,23 @@ fn recycling_help(
     let manual_help =
         "delete the volume and wipe its directory manually, so that the next apply re-creates it";
     let copy = describe_copy(input, released.iter().copied());
+    let add = StackChange::AddVolumes(input.stack.tier_address(&tier.name));
     let manual = tier.recycle == Recycle::Manual;
     match (manual, wipeable.is_empty()) {
         (true, _) => format!(
-            "add volumes to the tier. Alternatively, if the data on a released volume is no \
+            "{add}. Alternatively, if the data on a released volume is no \
              longer needed ({copy}), {manual_help}"
         ),
-        (false, true) => format!(
-            "add volumes to the tier. None of the released volumes can be wiped: {}",
-            others.join(", ")
-        ),
+        (false, true) => {
+            format!("{add}. None of the released volumes can be wiped: {}", others.join(", "))
+        }
         (false, false) => {
             let others = match others.as_slice() {
                 [] => String::new(),
                 others => format!(". These volumes cannot be wiped: {}", others.join(", ")),
             };
             format!(
-                "add volumes to the tier. Alternatively, if the data on a released volume is no \
+                "{add}. Alternatively, if the data on a released volume is no \
                  longer needed ({copy}), wipe and reuse the volume with {how_many}{} (or \
                  {manual_help}){others}",
                 wipeable.join(separator)

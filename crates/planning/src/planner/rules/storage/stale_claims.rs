@@ -141,8 +141,8 @@ fn check_scale_out_claims(input: &PlanInput<'_>, found: &mut Findings, pool: &Po
                     pool.title
                 ),
                 format!(
-                    "delete the PVC if you do not need its data ({OF_FORMER_MEMBER}), then plan \
-                     again"
+                    "if you do not need the PVC's data ({OF_FORMER_MEMBER}), {}, then plan again",
+                    input.describe(&[Fix::delete(key)])
                 ),
                 [Fix::delete(key)],
             ),
@@ -231,6 +231,7 @@ fn check_rebootstrap(input: &PlanInput<'_>, found: &mut Findings, cluster: &Clus
         let running = storing.iter().filter(|pool| pool.live.is_some());
         let sets = Vec::from_iter(running.map(|pool| &pool.stateful_set));
         let remains = if sets.is_empty() { "PVCs" } else { "StatefulSets and PVCs" };
+        let fixes = Vec::from_iter(sets.into_iter().chain(&old).map(Fix::delete));
         found.block_with_fixes(
             &cluster.address,
             Rule::StaleClaim,
@@ -240,11 +241,12 @@ fn check_rebootstrap(input: &PlanInput<'_>, found: &mut Findings, cluster: &Clus
                 lost_claims::join_names(&old)
             ),
             format!(
-                "restore the PVCs of the {title}s, or delete the old cluster's remaining {remains} \
-                 if you do not need their data ({})",
-                copies::of_cluster(input, cluster.name)
+                "restore the PVCs of the {title}s. If you do not need the old cluster's data ({}), \
+                 {} to delete its remaining {remains}",
+                copies::of_cluster(input, cluster.name),
+                input.describe(&fixes)
             ),
-            sets.into_iter().chain(&old).map(Fix::delete),
+            fixes,
         );
     }
 }
@@ -294,11 +296,13 @@ fn check_missing_seed_claim(
 /// Refuses a member that was dropped from the database and still has its old data, which prevents
 /// it from rejoining.
 pub fn refuse_dropped_member(
+    input: &PlanInput<'_>,
     pool: &RosterPool<'_>,
     pod: &ObjectKey,
     claim: &ObjectKey,
 ) -> Findings {
     let mut found = Findings::default();
+    let fixes = [Fix::delete(claim), Fix::delete(pod)];
     found.block_with_fixes(
         pod,
         Rule::StaleClaim,
@@ -308,11 +312,12 @@ pub fn refuse_dropped_member(
             pool.title, claim.name
         ),
         format!(
-            "if you do not need that data ({OF_FORMER_MEMBER}), delete {claim} and then \
-             {pod}. The pod then starts empty, as a new {}",
+            "if you do not need that data ({OF_FORMER_MEMBER}), {}. The pod then starts \
+             empty, as a new {}",
+            input.describe(&fixes),
             pool.title
         ),
-        [Fix::delete(claim), Fix::delete(pod)],
+        fixes,
     );
     found
 }

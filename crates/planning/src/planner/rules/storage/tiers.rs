@@ -160,19 +160,20 @@ fn shortage_refusal(supply: &TierVolumes<'_>, input: &PlanInput<'_>, tier: &Tier
         1 => "only 1 is available".to_owned(),
         free => format!("only {free} are available"),
     };
+    let add = StackChange::AddVolumes(input.stack.tier_address(&tier.name));
     let (why, (help, consents)) = if !supply.released.is_empty() {
         let why = format!("Data from deleted PVCs remains on {}", join_keys(&supply.released));
         let missing = supply.needed.len().saturating_sub(supply.free.len());
         (why, released_volumes::fix_with_consents(input, tier, &supply.released, missing))
     } else if !supply.on_down_nodes.is_empty() {
         let why = format!("The node that hosts {} is down", join_keys(&supply.on_down_nodes));
-        (why, ("recover the node, or add volumes to the tier".to_owned(), Vec::new()))
+        (why, (format!("recover the node, or {add}"), Vec::new()))
     } else {
         let why = "All other volumes in the tier are bound".to_owned();
-        (why, ("add volumes to the tier".to_owned(), Vec::new()))
+        (why, (add.to_string(), Vec::new()))
     };
     RefusalDraft::new(format!("{needed} a volume, but {free}. {why}"), help)
-        .with_fixes([StackChange::AddVolumes(input.stack.tier_address(&tier.name))])
+        .with_fixes([add])
         .with_consents(consents)
 }
 

@@ -3,11 +3,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tsinfra_model::k8s::object::{LABEL_CLUSTER, ObjectKey};
+use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, ObjectKey};
+use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::step::StepId;
 
+use super::chain::TaskChain;
 use super::create;
-use crate::planner::draft::PlanDraft;
+use crate::model::cluster::ClusterModel;
+use crate::planner::draft::{PlanDraft, create_id};
+use crate::planner::facts::membership::deferred_work;
 use crate::planner::facts::objects::scope::PlanScope;
 use crate::planner::input::PlanInput;
 use crate::planner::rules::databases::{backup_changes, backups};
@@ -21,7 +25,7 @@ struct ClusterSteps {
     deletes: bool,
 }
 
-/// A backup that precedes the changes to its cluster.
+/// A backup that precedes the changes to its cluster, or the check of its repository.
 pub struct SafetyBackup {
     pub last_step: StepId,
     pub changes: Vec<StepId>,
@@ -66,7 +70,72 @@ pub fn steps(
             planned.push(SafetyBackup { last_step, changes: steps.acting.clone() });
         }
     }
+
+    for cluster in scope.clusters(input) {
+        let steps = clusters.get(cluster.name);
+        if steps.is_some_and(|steps| !steps.at_risk.is_empty()) {
+            continue;
+        }
+
+        let mut changes = creations(input, plan, cluster);
+        changes.extend(steps.iter().flat_map(|steps| steps.acting.iter().cloned()));
+        check_later_backups(input, plan, cluster, &changes, &mut planned);
+    }
     planned
+}
+
+/// Returns the steps that create the objects of the cluster's new pools.
+fn creations(input: &PlanInput<'_>, plan: &PlanDraft, cluster: &ClusterModel<'_>) -> Vec<StepId> {
+    let mut ids = Vec::new();
+    for set in cluster.sets() {
+        let manifest = input.desired.objects.get(set).map(|object| &object.manifest);
+        let name = manifest.and_then(|manifest| manifest["spec"]["serviceName"].as_str());
+        let service =
+            name.map(|name| ObjectKey::namespaced(Kind::Service, &input.stack.namespace, name));
+        ids.extend(service.iter().chain([set]).map(create_id));
+    }
+
+    ids.retain(|id| plan.steps.contains(id));
+    ids
+}
+
+/// Checks the backups that a later stage needs, so that a change does not stop halfway for lack of
+/// one. That stage takes the backups, because they must have the newest rows.
+fn check_later_backups(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    cluster: &ClusterModel<'_>,
+    changes: &[StepId],
+    planned: &mut Vec<SafetyBackup>,
+) {
+    let continues = plan.findings.has_follow_up || !plan.findings.deferred.is_empty();
+    if *input.operation != Operation::Apply || !continues || changes.is_empty() {
+        return;
+    }
+
+    let at_risk = deferred_work::claims_at_risk(input, cluster);
+    if at_risk.is_empty() {
+        return;
+    }
+
+    plan.findings.merge(backup_changes::check_removed(input, cluster.name, &at_risk));
+
+    let declared = input.stack.backups.values();
+    for backup in declared.filter(|backup| backup.cluster == cluster.name) {
+        if plan
+            .findings
+            .merge_checked(backups::check_later_backup(input, backup, cluster))
+            .is_none()
+        {
+            continue;
+        }
+
+        let after = planned.last().map(|earlier| earlier.last_step.clone()).into_iter().collect();
+        let mut chain = TaskChain::new(input, backup.address(), cluster, &backup.repository, after);
+        chain.open(plan, Vec::new(), true);
+        let last_step = chain.close(plan, None);
+        planned.push(SafetyBackup { last_step, changes: changes.to_vec() });
+    }
 }
 
 fn by_cluster<'a>(input: &PlanInput<'a>, plan: &PlanDraft) -> BTreeMap<&'a str, ClusterSteps> {

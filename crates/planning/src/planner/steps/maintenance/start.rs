@@ -75,7 +75,7 @@ pub fn steps<'a>(input: &PlanInput<'a>, plan: &mut PlanDraft, cluster: &'a Clust
          for the next step.",
         summarize_names(&lost)
     );
-    plan.findings.warn(format!("{text}"));
+    plan.findings.warn(&text);
     plan.missing.extend(lost.into_iter().map(str::to_owned));
     plan.conclusions.push(text);
 }

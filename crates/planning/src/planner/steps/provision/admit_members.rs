@@ -56,7 +56,12 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterModel
             let Some(statement) = cluster.engine.admit_member(&address) else { continue };
             // A member ID on the PVC means that the data belongs to a removed member.
             if let Some(claim) = member.claim_with_member_id() {
-                plan.findings.merge(stale_claims::refuse_dropped_member(pool, &member.key, claim));
+                plan.findings.merge(stale_claims::refuse_dropped_member(
+                    input,
+                    pool,
+                    &member.key,
+                    claim,
+                ));
                 continue;
             }
             let title = format!("add {} {} to the database", pool.title, member.key.name);

@@ -2,6 +2,7 @@
 //! requests it. tsinfra chooses the targets. Moves run after all other steps, with the concurrency
 //! of `EngineInfo::max_concurrent_moves`.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use db_engine::cluster::ScaleOut;
@@ -22,7 +23,7 @@ use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::regions::shares::{self, PlannedMoves};
-use crate::planner::facts::databases::regions::{RegionContext, TOLERANCE, future_groups};
+use crate::planner::facts::databases::regions::{RegionContext, TOLERANCE, future_groups, moves};
 use crate::planner::facts::databases::versions;
 use crate::planner::facts::membership::durations::move_seconds;
 use crate::planner::facts::membership::members;
@@ -237,7 +238,7 @@ pub fn steps(
     let mut holders: BTreeMap<u32, BTreeSet<String>> = BTreeMap::new();
     let mut group_ends: BTreeMap<u32, StepId> = BTreeMap::new();
     let mut move_ends: BTreeMap<usize, StepId> = BTreeMap::new();
-    for index in step_order(planned, moving, &needs_space) {
+    for index in step_order(planned, moving, &needs_space, queues.concurrency.is_some()) {
         let group = all[index].group;
         let database = &regions.replica_map.databases[layout.group(group).database as usize];
         let now = holders.entry(group).or_insert_with(|| {
@@ -268,7 +269,8 @@ pub fn steps(
             if plan.steps.contains(&StepName::Execute(cluster.name, &change_name).into()) {
                 change_name = format!("{change_name}/{}", host(target));
             }
-            let busy = [source, target];
+            let sender = regions.address(moves::sender(layout, &replica_move)).unwrap_or(source);
+            let busy = [sender, target];
             let after = queues.dependencies(&busy);
             let step = change_database::step(input, cluster, pool, change, after);
             let Some(step) = step else { return queues.last() };
@@ -317,10 +319,15 @@ fn step_order(
     planned: &PlannedMoves,
     moving: &MoveSummary,
     needs_space: &[Vec<usize>],
+    is_concurrent: bool,
 ) -> Vec<usize> {
     let round = |index: &usize| moving.moves[*index].round;
     let mut groups = planned.by_group();
     groups.sort_by_key(|indexes| indexes.iter().map(round).min());
+    if is_concurrent {
+        groups = busiest_senders_first(planned, groups);
+    }
+
     let mut order = groups.concat();
     if needs_space.iter().any(|sends| !sends.is_empty()) {
         order.sort_by_key(round);
@@ -328,9 +335,30 @@ fn step_order(
     order
 }
 
+/// Orders the groups by the bytes that their sender still has to send. The busiest sender decides
+/// the duration, so it must never wait behind the moves of a member that has time to spare.
+fn busiest_senders_first(planned: &PlannedMoves, groups: Vec<Vec<usize>>) -> Vec<Vec<usize>> {
+    let mut remaining: BTreeMap<u32, u64> = BTreeMap::new();
+    let mut ranked = Vec::new();
+
+    for indexes in groups.into_iter().rev() {
+        let mut rank = 0;
+        for one in indexes.iter().map(|index| &planned.outcome.moves[*index]) {
+            let bytes = remaining.entry(moves::sender(&planned.layout, one)).or_default();
+            *bytes = bytes.saturating_add(one.bytes);
+            rank = *bytes;
+        }
+        ranked.push((Reverse(rank), indexes));
+    }
+
+    ranked.reverse();
+    ranked.sort_by_key(|(rank, _)| *rank);
+    ranked.into_iter().map(|(_, indexes)| indexes).collect()
+}
+
 /// Orders replica moves with queues: each move waits for the previous move in its queues.
 /// Sequential moves share one queue. Otherwise, each member has one queue per concurrent move, and
-/// a move joins one at its source and one at its target.
+/// a move joins one at its sender and one at its target.
 struct MoveQueues {
     concurrency: Option<u32>,
     /// The steps that precede all moves.

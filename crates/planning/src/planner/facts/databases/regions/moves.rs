@@ -19,6 +19,12 @@ pub fn schedule_sequentially(moves: &[ReplicaMove]) -> Rounds {
     Rounds { rounds: order.into_iter().map(|index| vec![index]).collect(), bound: moves.len() }
 }
 
+/// Returns the member whose transfer limit a move uses. IoTDB copies a region from its leader, or in
+/// older releases from a random replica (`RegionMaintainHandler::filterDataNodeWithOtherRegionReplica`).
+pub fn sender(layout: &Layout, one: &ReplicaMove) -> u32 {
+    layout.group(one.group).leader.unwrap_or(one.from)
+}
+
 pub fn summarize_moves(
     context: &RegionContext<'_>,
     layout: &Layout,
@@ -37,10 +43,12 @@ pub fn summarize_moves(
     let group_name = |group: u32| format!("{} {}", words.id_prefix, region(group));
     let describe = |(one, round): (&ReplicaMove, &u64)| {
         let because = reasons.explain(*one).line(|member| context.name(member), group_name);
+        let leader = layout.group(one.group).leader;
         RegionMove {
             region: region(one.group),
             from: context.name(one.from),
             to: context.name(one.to),
+            sender: leader.map(|leader| context.name(leader)).unwrap_or_default(),
             bytes: if replica_map.has_sizes { one.bytes } else { 0 },
             round: *round,
             because,
@@ -50,12 +58,9 @@ pub fn summarize_moves(
     let (least, most) = context.cluster.engine.info().empty_move_duration;
     let assumed = Speed { per_member: speed.0..=speed.1, overhead: least..=most };
 
-    // IoTDB copies a region from its leader, or in older releases from a random replica
-    // (`RegionMaintainHandler::filterDataNodeWithOtherRegionReplica`).
-    let transfers = Vec::from_iter(outcome.moves.iter().map(|one| ReplicaMove {
-        from: layout.group(one.group).leader.unwrap_or(one.from),
-        ..*one
-    }));
+    let transfers = Vec::from_iter(
+        outcome.moves.iter().map(|one| ReplicaMove { from: sender(layout, one), ..*one }),
+    );
 
     let certificate = &outcome.certificate;
     MoveSummary {

@@ -61,12 +61,14 @@ fn partial_impact(
         replica_map.members.get(*index as usize).is_some_and(|address| removed.contains(address))
     });
     let moves = moves(plan).get(name).copied();
-    if all == (joining.len(), departing.len()) && moves == full_plan_moves.get(name).copied() {
+    let has_all_moves = moves == full_plan_moves.get(name).copied();
+    if all == (joining.len(), departing.len()) && has_all_moves {
         return Some(full_impact.clone());
     }
     if joining.is_empty() && departing.is_empty() {
         // The balance after only some of the moves is not computed.
-        let (forecast, moving, joining, departing) = (None, None, 0, Vec::new());
+        let moving = if has_all_moves { full_impact.moving.clone() } else { None };
+        let (forecast, joining, departing) = (None, 0, Vec::new());
         return moves.map(|_| RegionImpact {
             forecast,
             moving,
