@@ -30,7 +30,7 @@ use facts::databases::versions::planned_upgrade;
 use tsinfra_model::inventory::Inventory;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::Observed;
-use tsinfra_model::plan::follow_up::FollowUp;
+use tsinfra_model::plan::follow_up::{DeferredWork, FollowUp};
 use tsinfra_model::plan::selection::{Address, Selection};
 use tsinfra_model::plan::{Plan, PlanPurpose};
 use tsinfra_model::stack::Stack;
@@ -156,7 +156,18 @@ fn plan_recovery(
     // A targeted pool depends on the recovery of its whole cluster, so only the excludes apply.
     let excludes = Selection { excludes: scope.selection.excludes.clone(), ..Selection::default() };
     let plan = excludes.filter_plan(build(input, draft), &scope.owners);
-    (!plan.is_empty()).then(|| seal(input, Plan { selection: None, ..plan }))
+    if plan.is_empty() {
+        return None;
+    }
+
+    // Only a whole apply is certain to reach every surplus member.
+    let mut plan = seal(input, Plan { selection: None, ..plan });
+    if let Some(follow_up) = &mut plan.follow_up
+        && !scope.selection.is_all()
+    {
+        follow_up.minimum = DeferredWork::default();
+    }
+    Some(plan)
 }
 
 /// Returns the selection of the clusters that need no recovery, if the request continues for any.
@@ -264,7 +275,7 @@ fn seal(input: &PlanInput<'_>, mut plan: Plan) -> Plan {
     let is_certain = plan.follow_up.is_some();
     let can_continue = continues && !plan.steps.is_empty() && plan.refusals.is_empty();
     let has_later_stage =
-        can_continue && (is_certain || deferred_work::may_leave_moves(input, &plan));
+        can_continue && (is_certain || deferred_work::may_cause_work(input, &plan));
     plan.follow_up = has_later_stage.then(|| FollowUp {
         minimum: deferred_work::find(input, &plan),
         defers_nothing: !is_certain,

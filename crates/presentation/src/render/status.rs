@@ -291,10 +291,8 @@ pub fn next(advice: &Advice) -> String {
     // An error of Kubernetes or of a database can have any length, and comes before the action.
     let own = why.strip_prefix(background.as_str()).unwrap_or(why);
     let mut rest = own;
-    while next(rest).lines().count() >= NEXT_LINES_MAX
-        && let Some(shorter) = without_first_sentence(rest)
-    {
-        rest = shorter;
+    while next(rest).lines().count() >= NEXT_LINES_MAX {
+        rest = without_first_sentence(rest);
     }
 
     let mut text = String::new();
@@ -303,14 +301,15 @@ pub fn next(advice: &Advice) -> String {
             text += &format!("\n{}\n", wrap(part.trim_end(), "Problem: ", "      "));
         }
     }
-    format!("{text}\n{}\n  {command}\n", next(rest))
+    let action = if rest.is_empty() { "Run:" } else { rest };
+    format!("{text}\n{}\n  {command}\n", next(action))
 }
 
-/// Returns `None` for a single sentence. A full stop inside backticks ends no sentence.
-fn without_first_sentence(text: &str) -> Option<&str> {
+/// A full stop inside backticks ends no sentence.
+fn without_first_sentence(text: &str) -> &str {
     let mut ends = text.match_indices(". ").map(|(at, _)| at + 2);
-    let end = ends.find(|end| text[..*end].matches('`').count().is_multiple_of(2))?;
-    Some(&text[end..])
+    let end = ends.find(|end| text[..*end].matches('`').count().is_multiple_of(2));
+    &text[end.unwrap_or(text.len())..]
 }
 
 pub fn next_json(advice: Option<&Advice>) -> Value {

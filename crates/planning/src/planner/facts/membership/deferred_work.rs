@@ -19,17 +19,35 @@ use crate::model::roster::RosterFilter;
 use crate::planner::facts::storage::claims::{self, DeletionEffect};
 use crate::planner::input::PlanInput;
 
-/// True if the plan can leave replicas to rebalance or to separate, although it defers nothing.
-pub fn may_leave_moves(input: &PlanInput<'_>, plan: &Plan) -> bool {
+/// True if the plan's steps can give rise to moves or restarts, although the plan defers nothing.
+pub fn may_cause_work(input: &PlanInput<'_>, plan: &Plan) -> bool {
     if *input.operation != Operation::Apply {
         return false;
     }
 
     let recounted = with_new_replica_counts(input, plan);
-    input.model.clusters.iter().filter(|cluster| keeps_placement(cluster)).any(|cluster| {
-        recounted.contains(cluster.name)
-            || leaves_balance_open(input, plan, cluster)
-            || changes_unknown_placement(input, plan, cluster)
+    input.model.clusters.iter().any(|cluster| {
+        let may_move = keeps_placement(cluster)
+            && (recounted.contains(cluster.name)
+                || leaves_balance_open(input, plan, cluster)
+                || changes_unknown_placement(input, plan, cluster));
+        may_move || may_leave_restarts(plan, cluster)
+    })
+}
+
+/// True if only the next plan can find out whether a running pod must restart.
+fn may_leave_restarts(plan: &Plan, cluster: &ClusterModel<'_>) -> bool {
+    let is_running = cluster.roster.pods().next().is_some();
+    let mut changed =
+        cluster.pools.iter().filter(|pool| plan.changes.contains_key(&pool.stateful_set));
+
+    changed.any(|pool| {
+        // Only a new StatefulSet's revision shows whether the pods that it adopts are outdated.
+        let adopts_pods = pool.orphaned_pods().next().is_some();
+
+        // `spread` moves crowded members only while no pool changes its size.
+        let is_resized = pool.live_size() != pool.replicas();
+        adopts_pods || is_running && is_resized && cluster.declared.spread.is_some()
     })
 }
 

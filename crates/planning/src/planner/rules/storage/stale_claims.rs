@@ -3,12 +3,13 @@
 use db_engine::cluster::Role;
 use db_engine::drivers::driver;
 use db_engine::engine::Rebalancing;
+use db_engine::topology::is_majority;
 use tsinfra_model::k8s::object::{
     ANNOTATION_DATABASE, LABEL_CLUSTER, LABEL_POOL, LABEL_STACK, ObjectKey,
 };
 use tsinfra_model::names;
 use tsinfra_model::observed::LiveObject;
-use tsinfra_model::plan::fix::{Fix, StackChange};
+use tsinfra_model::plan::fix::{Fix, KubectlCall, StackChange};
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::wording::summarize_names;
 
@@ -275,6 +276,24 @@ fn check_missing_seed_claim(
     }
     let restore_help = lost_claims::rebind_help(input, std::slice::from_ref(&claim), "this PVC")
         .unwrap_or_else(|| "restore the PVC and bind it to its original volume".to_owned());
+
+    let mut fixes = lost_claims::rebind_calls(input, std::slice::from_ref(&claim));
+    let alternative = match start_of_other_voters(cluster) {
+        Some(start) if fixes.is_empty() => {
+            fixes.push(start);
+            format!(
+                "If the volume is lost, the other members of the pool still have a quorum. To \
+                 start them, {}. Then run `tsinfra status STACK`, which shows how to replace the \
+                 empty member",
+                input.describe(&fixes)
+            )
+        }
+        Some(_) | None => format!(
+            "Alternatively, delete all PVCs of the cluster if you do not need their data ({})",
+            copies::of_cluster(input, cluster.name)
+        ),
+    };
+
     found.block_with_fixes(
         &claim,
         Rule::StaleClaim,
@@ -284,13 +303,20 @@ fn check_missing_seed_claim(
             cluster.seed_pool().map_or("member", |pool| pool.title),
             summarize_names(&kept)
         ),
-        format!(
-            "{restore_help}. Alternatively, delete all PVCs of the cluster if you do not need \
-             their data ({})",
-            copies::of_cluster(input, cluster.name)
-        ),
-        lost_claims::rebind_calls(input, std::slice::from_ref(&claim)),
+        format!("{restore_help}. {alternative}"),
+        fixes,
     );
+}
+
+/// Returns the call that starts a seed pool which was scaled away, if a majority of its members
+/// have their data. The cluster is then in the same state as after the loss of a running seed node.
+fn start_of_other_voters(cluster: &ClusterModel<'_>) -> Option<KubectlCall> {
+    let pool = cluster.seed_pool()?;
+    let intact = pool.members.iter().filter(|member| member.has_intact_data()).count();
+    let is_scaled_away = pool.live.is_some() && pool.live_size() < pool.replicas();
+
+    (is_scaled_away && is_majority(intact, pool.members.len()))
+        .then(|| KubectlCall::Scale { set: pool.stateful_set.clone(), replicas: pool.replicas() })
 }
 
 /// Refuses a member that was dropped from the database and still has its old data, which prevents
