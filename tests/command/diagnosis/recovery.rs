@@ -97,7 +97,7 @@ fn replacement_gets_the_size_of_its_expanded_peers() {
     interrupted.change(30, |cluster| cluster.orphan(&stateful_set()));
     interrupted.expect_text(REPLACE, 4, "tsinfra apply");
     // The follow-up plan is refused, and names the replacement.
-    interrupted.expect_text("apply --auto-approve", 4, "Apply complete!");
+    interrupted.expect_text("apply --auto-approve", 4, "Stage 1 complete!");
     for plant in [plant, interrupted] {
         plant.expect(REPLACE, 0);
         assert_eq!(plant.field(&claim(), "/status/capacity/storage"), "150Gi");

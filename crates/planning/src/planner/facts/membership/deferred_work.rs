@@ -136,6 +136,12 @@ pub fn find(input: &PlanInput<'_>, plan: &Plan) -> DeferredWork {
         let deletes_rows = plan.summary().deletes_unknown_amount;
 
         for cluster in &input.model.clusters {
+            // The steps of the other clusters are added to a recovery later, and would count twice.
+            let is_recovering = plan.recovering.contains(cluster.address.name());
+            if !plan.recovering.is_empty() && !is_recovering {
+                continue;
+            }
+
             // Fewer replicas or a shorter retention can leave less to move.
             let keeps_data = !deletes_rows && !recounted.contains(cluster.name);
             add_removals(input, cluster, &departing, keeps_data, &mut work);
