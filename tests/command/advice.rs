@@ -100,10 +100,11 @@ impl Engineer<'_> {
             self.save(&stack);
             self.add_node();
             self.add_node();
-        } else if let Some(volume) = word_after("from spec.claimRef of ") {
+        } else if let Some(volume) = word_after("patch pv ").filter(|_| text.contains("to rebind "))
+        {
             let sandbox = Sandbox::open(&self.folder.join(".tsinfra")).expect("a sandbox");
             let patch = serde_json::json!({ "spec": { "claimRef": { "uid": null, "resourceVersion": null } } });
-            let volume = volume.parse().expect("a volume");
+            let volume = format!("PersistentVolume/{volume}").parse().expect("a volume");
             sandbox
                 .modify_cluster(|it| it.edit_as("kubectl-edit", &volume, &patch))
                 .expect("edited");

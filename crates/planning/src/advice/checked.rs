@@ -44,8 +44,7 @@ impl Advice {
             return Some(Self { background, ..Self::in_steps(stack, invocation, why, fixes) });
         }
         let reason = reason.strip_prefix(&format!("{member}: ")).unwrap_or(reason);
-        let mut why =
-            format!("{member} cannot be replaced now: {reason}. To resolve this, {help}.");
+        let mut why = format!("{member} cannot be replaced now: {reason}. How to fix: {help}.");
         let adds_members =
             plan.refusals.is_empty() && plan.steps.values().any(|step| !step.is_passive());
         let command = match rule {

@@ -6,9 +6,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tsinfra_model::diagnosis::replica::stuck_followers;
+use tsinfra_model::k8s::object::Kind;
 use tsinfra_model::plan::Plan;
 use tsinfra_model::plan::follow_up::{ChangeEstimate, FollowUp};
-use tsinfra_model::plan::step::{StepId, Until};
+use tsinfra_model::plan::step::{Action, Step, StepId, Until};
 use tsinfra_model::world::World;
 use tsinfra_reconcile::reconcile::{
     FollowUpEstimator, ReconcileEnd, ReconcileEvent, ReconcileRequest, Reconciler, RunLimits,
@@ -81,6 +82,16 @@ async fn simulate(
     }
     // The copy's replicas would all be current, and a plan moves no group with a stuck replica.
     if first.databases.iter().any(|database| !stuck_followers(&observed, database).is_empty()) {
+        return None;
+    }
+    // Only Kubernetes knows whether an adopted pod has the revision of its new StatefulSet.
+    let adopts_pods = |step: &Step| match &step.action {
+        Action::Create { object, .. } if object.kind == Kind::StatefulSet => {
+            observed.pods_of(object).next().is_some()
+        }
+        _ => false,
+    };
+    if first.steps.values().any(adopts_pods) {
         return None;
     }
     // The copy of a database that does not respond has no data, so it would need no moves.
