@@ -91,7 +91,8 @@ async fn simulate(
         }
         _ => false,
     };
-    if first.steps.values().any(adopts_pods) {
+    let has_known_stage = first.follow_up.as_ref().is_some_and(|later| !later.defers_nothing);
+    if !has_known_stage && first.steps.values().any(adopts_pods) {
         return None;
     }
     // The copy of a database that does not respond has no data, so it would need no moves.
