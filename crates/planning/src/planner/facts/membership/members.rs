@@ -108,23 +108,32 @@ pub fn was_applied(pool: &PoolModel<'_>) -> bool {
     pool.item.is_some_and(|item| item.is_last_applied(pool.manifest))
 }
 
-/// Returns the live and desired replica counts of a StatefulSet that was scaled down outside
-/// tsinfra, if every missing member still has PVCs that carry its ID.
-pub fn external_scale_down(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Option<(u32, u32)> {
-    let current = u32::try_from(pool.live_replicas())
-        .ok()
-        .filter(|count| (1..pool.replicas()).contains(count))?;
+/// Returns the live replica count of a StatefulSet that was scaled down outside tsinfra, and the
+/// count that starts the missing members. Each of them must still have PVCs that carry its ID.
+pub fn external_scale_down(input: &PlanInput<'_>, pool: &RosterPool<'_>) -> Option<(u32, u32)> {
+    let current = u32::try_from(pool.live_replicas()).ok().filter(|count| *count > 0)?;
+    if !was_scaled_externally(pool) {
+        return None;
+    }
+
     let has_member_id = |live: &LiveObject| {
-        !live.is_terminating() && has_known_member_id(input, &pool.cluster.name, live)
+        !live.is_terminating() && has_known_member_id(input, pool.cluster_name, live)
     };
-    let mut volumes = pool.members.iter().skip(current as usize).flat_map(|member| &member.storage);
-    let all_have_ids = volumes.all(|volume| volume.claim.is_some_and(has_member_id));
-    (all_have_ids && was_scaled_externally(pool)).then_some((current, pool.replicas()))
+    let can_return = |ordinal: &u32| {
+        let Some(member) = pool.member(*ordinal) else { return false };
+        let has_ids = member.storage.iter().all(|volume| volume.claim.is_some_and(has_member_id));
+        has_ids && (!pool.is_retired() || !member.is_unlisted())
+    };
+    let returning = (current..u32::MAX).take_while(can_return).last()? + 1;
+
+    // The stack has no size for a retired pool, but the database still needs all of its members.
+    let wanted = if pool.is_retired() { returning } else { pool.replicas() };
+    (current < wanted && wanted <= returning).then_some((current, wanted))
 }
 
 /// Returns the last member that a scale-in outside tsinfra has stopped, and that the database may
 /// list. A member joins before its PVC gets the member ID.
-pub fn last_scaled_away<'p, 'a>(pool: &'p PoolModel<'a>) -> Option<&'p MemberModel<'a>> {
+pub fn last_scaled_away<'p, 'a>(pool: &'p RosterPool<'a>) -> Option<&'p MemberModel<'a>> {
     if !was_scaled_externally(pool) {
         return None;
     }
@@ -147,7 +156,7 @@ pub fn has_known_member_id(input: &PlanInput<'_>, cluster: &str, claim: &LiveObj
 
 /// Returns whether a StatefulSet's replica count was last set outside tsinfra. If so, members above
 /// that count were stopped without being decommissioned.
-pub fn was_scaled_externally(pool: &PoolModel<'_>) -> bool {
+pub fn was_scaled_externally(pool: &RosterPool<'_>) -> bool {
     pool.live.is_some_and(deferred::was_scaled_externally)
 }
 

@@ -97,7 +97,10 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterModel
     };
     // Members that were scaled away come first: a restarted process waits for their DNS names.
     let planned = plan.steps.all().len();
-    cluster.pools.iter().for_each(|pool| restore_members(input, plan, cluster, pool, &blockage));
+    for pool in cluster.roster.managed_pools() {
+        restore_members(input, plan, cluster, pool, &blockage);
+    }
+
     let sets = cluster.sets();
     // A restarted leader would hang again on the names of the members that have no pods.
     let lacks_pool = cluster.pools.iter().any(|pool| match pool.live {
@@ -124,7 +127,7 @@ fn restore_members(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
     cluster: &ClusterModel<'_>,
-    pool: &PoolModel<'_>,
+    pool: &RosterPool<'_>,
     Blockage { problem, because }: &Blockage,
 ) {
     let scaled_down = members::external_scale_down(input, pool);
