@@ -30,7 +30,7 @@ use facts::databases::versions::planned_upgrade;
 use tsinfra_model::inventory::Inventory;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::Observed;
-use tsinfra_model::plan::follow_up::{DeferredWork, FollowUp};
+use tsinfra_model::plan::follow_up::FollowUp;
 use tsinfra_model::plan::selection::{Address, Selection};
 use tsinfra_model::plan::{Plan, PlanPurpose};
 use tsinfra_model::stack::Stack;
@@ -117,7 +117,7 @@ fn plan_ownership(input: &PlanInput<'_>, selection: &Selection) -> Option<Plan> 
     if is_copy || input.operation.uses_clusters() && take_over::steps(input, &mut draft, selection)
     {
         draft.findings.merge(consent::warn_unused(input, &draft));
-        return Some(seal(input, build(input, draft)));
+        return Some(seal(input, build(input, draft), &Selection::default()));
     }
     None
 }
@@ -160,14 +160,7 @@ fn plan_recovery(
         return None;
     }
 
-    // Only a whole apply is certain to reach every surplus member.
-    let mut plan = seal(input, Plan { selection: None, ..plan });
-    if let Some(follow_up) = &mut plan.follow_up
-        && !scope.selection.is_all()
-    {
-        follow_up.minimum = DeferredWork::default();
-    }
-    Some(plan)
+    Some(seal(input, Plan { selection: None, ..plan }, scope.selection))
 }
 
 /// Returns the selection of the clusters that need no recovery, if the request continues for any.
@@ -219,7 +212,7 @@ fn plan_request(input: &PlanInput<'_>, scope: &PlanScope<'_>) -> Plan {
     if input.purpose() == PlanPurpose::Apply {
         draft.findings.refusals.retain(|refusal| scope.concerns(refusal));
     }
-    seal(input, build(input, draft))
+    seal(input, build(input, draft), scope.selection)
 }
 
 /// Runs the rules that need the complete list of steps. The rules about the stack's changes run only
@@ -259,7 +252,7 @@ fn build(input: &PlanInput<'_>, mut draft: PlanDraft) -> Plan {
 }
 
 /// Completes a plan whose steps and refusals are final.
-fn seal(input: &PlanInput<'_>, mut plan: Plan) -> Plan {
+fn seal(input: &PlanInput<'_>, mut plan: Plan, selection: &Selection) -> Plan {
     state::record_progress(input, &mut plan);
     consent::redirect_to_apply(input, &mut plan.refusals);
     for refusal in &plan.refusals {
@@ -277,7 +270,7 @@ fn seal(input: &PlanInput<'_>, mut plan: Plan) -> Plan {
     let has_later_stage =
         can_continue && (is_certain || deferred_work::may_cause_work(input, &plan));
     plan.follow_up = has_later_stage.then(|| FollowUp {
-        minimum: deferred_work::find(input, &plan),
+        minimum: deferred_work::find(input, &plan, selection),
         defers_nothing: !is_certain,
         ..FollowUp::default()
     });
@@ -306,7 +299,7 @@ fn finish(input: &PlanInput<'_>, mut draft: PlanDraft, scope: &PlanScope<'_>) ->
     plan.refusals.extend(quorum::refuse_blocked_rollouts(input, &plan, scope).refusals);
     plan.refusals.extend(partial_plans::check(input, &plan, scope).refusals);
     plan.refusals.extend(partial_plans::refuse_deferred_scale_in(input, &plan, scope).refusals);
-    let mut plan = seal(input, plan);
+    let mut plan = seal(input, plan, scope.selection);
     if plan.selection.is_none() {
         plan.is_state_outdated =
             !plan.inventory.has_same_content(input.observed.inventory.as_ref());

@@ -26,8 +26,8 @@ use crate::model::{replication, upgrade};
 use crate::planner::facts::databases::identity_record;
 use crate::planner::facts::databases::restores::{ClusterRestore, cluster_restore};
 use crate::planner::facts::databases::{database, versions};
-use crate::planner::facts::membership::deleted_members;
 use crate::planner::facts::membership::members::online_settings;
+use crate::planner::facts::membership::{deferred_work, deleted_members};
 use crate::planner::facts::objects::ownership::{self, is_managed_or_labeled};
 use crate::planner::facts::objects::scope::changed_clusters;
 use crate::planner::facts::storage::{retained_data, stranded};
@@ -213,8 +213,10 @@ fn backup_records(
     let mut records =
         input.cluster_state(cluster).map(|state| state.backups.clone()).unwrap_or_default();
     let has_own = own.clone().next().is_some();
+    let may_continue = plan.follow_up.is_some()
+        || !plan.steps.is_empty() && deferred_work::may_cause_work(input, plan);
     records.retain(|name, record| {
-        let still_guards = input.stack.backups.contains_key(name) || plan.follow_up.is_some();
+        let still_guards = input.stack.backups.contains_key(name) || may_continue;
         !has_own && record.before_risky_steps && still_guards
     });
     records.extend(own.map(|backup| (backup.name.clone(), record(backup))));

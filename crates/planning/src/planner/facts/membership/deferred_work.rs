@@ -10,6 +10,7 @@ use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::plan::Plan;
 use tsinfra_model::plan::follow_up::DeferredWork;
 use tsinfra_model::plan::operation::Operation;
+use tsinfra_model::plan::selection::Selection;
 use tsinfra_model::plan::step::Until;
 
 use crate::model::cluster::ClusterModel;
@@ -127,10 +128,10 @@ fn with_new_replica_counts<'a>(input: &PlanInput<'_>, plan: &'a Plan) -> BTreeSe
     clusters
 }
 
-pub fn find(input: &PlanInput<'_>, plan: &Plan) -> DeferredWork {
+pub fn find(input: &PlanInput<'_>, plan: &Plan, selection: &Selection) -> DeferredWork {
     let mut work = DeferredWork::default();
     // Only a whole apply is certain to reach every surplus member.
-    if *input.operation == Operation::Apply && plan.selection.is_none() {
+    if *input.operation == Operation::Apply && selection.is_all() {
         let departing = plan.departing_members();
         let recounted = with_new_replica_counts(input, plan);
         let deletes_rows = plan.summary().deletes_unknown_amount;
