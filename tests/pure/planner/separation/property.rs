@@ -136,13 +136,19 @@ fn colocation_never_increases_without_consent() {
         Ok(())
     });
     result.unwrap_or_else(|failure| panic!("{failure}"));
+
+    // Few random cases both lose a member and have a choice of nodes, so two fixed cases do.
+    for change in [Change::Replace, Change::RemoveFailed] {
+        let is_local = change == Change::Replace;
+        let setup = Setup { is_tdengine: false, replicas: (3, 2), nodes: 4, zones: 2, is_local };
+        let case = Case { setup, pools: vec![("a", 4, None), ("b", 2, None)], change };
+        assert!(case.check().unwrap(), "{case:?} needs no consent");
+    }
+
     // Guard against a vacuous pass, where every plan requires consent or no case does.
     let seen = seen.into_inner();
     assert!(!seen.contains_key(&(Change::ScaleOut, true)), "{seen:?}");
     for change in [Change::ScaleOut, Change::ScaleIn, Change::RetirePool, Change::ExchangePool] {
         assert!(seen.contains_key(&(change, false)), "{seen:?}");
-    }
-    for change in [Change::Replace, Change::RemoveFailed] {
-        assert!(seen.contains_key(&(change, true)), "{seen:?}");
     }
 }
