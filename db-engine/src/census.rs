@@ -17,6 +17,8 @@ pub struct Census {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupCensus {
+    /// The database whose rows the group holds. `None` for a schema group, and for KaiwuDB.
+    pub database: Option<String>,
     pub accepts_writes: bool,
     /// The replicas by the ID of their member.
     pub replicas: BTreeMap<i64, ReplicaCensus>,

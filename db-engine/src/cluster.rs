@@ -360,6 +360,8 @@ pub struct DatabaseSpec {
     /// The canonical values of the declared options from the engine's option table. Omitted options
     /// are left unchanged.
     pub options: BTreeMap<String, String>,
+    /// The names of the pools that may hold the database's data. Empty if every pool may.
+    pub pools: BTreeSet<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]

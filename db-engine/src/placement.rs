@@ -18,6 +18,7 @@ pub mod layout;
 pub mod replica_map;
 pub mod slots;
 pub mod leaders;
+pub mod relocate;
 pub mod rounds;
 pub mod separate;
 mod shares;

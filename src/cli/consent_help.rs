@@ -50,6 +50,7 @@ const CONSENTS: &[ConsentHelp] = &[
     apply("cluster.NAME.degraded: restart although the database does not respond", &[]),
     only("cluster.NAME.degraded: stop although the replicas cannot catch up", &["stop"]),
     apply("cluster.NAME.unclean-stop: move replicas after an unclean stop", MOVES),
+    apply("cluster.NAME.rebalance: move data until it matches the volume sizes", &[]),
     apply("cluster.NAME.same-node: place replicas on fewer nodes", MOVES),
     apply("cluster.NAME.same-zone: place replicas in fewer zones", MOVES),
 ];

@@ -35,6 +35,7 @@ mod object_names;
 mod html;
 mod output_size;
 mod partial_plans;
+mod placement;
 mod kubernetes_versions;
 mod production;
 mod second_failures;

@@ -117,6 +117,7 @@ fn start_simulator() -> String {
 /// A spec that declares only the test database.
 fn probe_spec(topology: &Topology, keep_days: u32) -> ClusterSpec {
     let probe = DatabaseSpec {
+        pools: Default::default(),
         replicas: 1,
         groups: Some(1),
         retention_days: Some(keep_days),

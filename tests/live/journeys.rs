@@ -196,7 +196,7 @@ fn elastic(stage: &dyn TestEnv, transcript: &mut Transcript<'_>) {
     transcript.state("elastic", "elastic");
     let assert_compute_members = |count: usize| {
         let status = stage.tsinfra(&["status"]).text;
-        assert_eq!(status.matches(" ReadOnly  0").count(), count, "{status}");
+        assert_eq!(status.matches(" Serving  0").count(), count, "{status}");
     };
     assert_compute_members(1);
     let mut change = |transcript: &mut Transcript<'_>, what: &str, from: &str, to: &str| {

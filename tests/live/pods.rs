@@ -132,13 +132,13 @@ fn real_database_moves_regions() {
     plant.apply("created");
     plant.start_writing();
     plant.fill_table();
-    plant.wait_for_status("ReadOnly  0");
+    plant.wait_for_status("Serving  0");
 
     // IoTDB may place regions of a new database on a DataNode that is temporarily down.
     plant.restart("db-query-0");
     plant.add_database();
     plant.apply("nothing stored on the member that computes");
-    plant.wait_for_status("ReadOnly  0");
+    plant.wait_for_status("Serving  0");
     plant.flush();
 
     plant.edit(

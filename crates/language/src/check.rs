@@ -5,6 +5,7 @@
 
 mod backups;
 mod separate_volumes;
+mod database_pools;
 mod exposure;
 pub mod known_settings;
 pub mod members;
@@ -66,6 +67,7 @@ fn check_all(stack: &Stack, findings: &ErrorLog) {
     volumes::check(stack, findings);
     separate_volumes::check(stack, findings);
     members::check(stack, findings);
+    database_pools::check(stack, findings);
     settings::check(stack, findings);
     tls::check(stack, findings);
     security::check_users(stack, findings);

@@ -225,6 +225,12 @@ pub struct ClusterState {
     /// user.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub users: BTreeSet<String>,
+    /// True if a scale-out or a user has started to balance volumes of different sizes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub balances_by_capacity: bool,
+    /// The pools on which an apply has placed each database that sets `pools`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub database_pools: BTreeMap<String, BTreeSet<String>>,
     /// The most recent upgrade.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub upgrade: Option<UpgradeRecord>,

@@ -14,6 +14,7 @@ pub mod identity;
 pub mod fix;
 pub mod follow_up;
 pub mod impact;
+pub mod layout;
 pub mod note;
 pub mod operation;
 pub mod policy;
@@ -114,6 +115,9 @@ pub struct Plan {
     /// The effect of membership changes on each cluster's region replicas.
     #[serde(rename = "outlooks", default)]
     pub impacts: Vec<RegionImpact>,
+    /// The layouts before and after this stage, by the current name of each cluster that changes.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub layouts: BTreeMap<String, layout::LayoutChange>,
     pub notes: Vec<note::Note>,
     /// Set if this plan is only the first stage of the change.
     #[serde(default, skip_serializing_if = "Option::is_none")]

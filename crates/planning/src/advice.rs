@@ -8,6 +8,7 @@ pub mod disks;
 mod ejected;
 mod lost_data;
 mod nodes;
+mod placement;
 mod problem;
 mod scaled_away;
 mod upgrade;

@@ -40,7 +40,7 @@ use tsinfra_model::world::DryRunRequest;
 use crate::desired::{Desired, interference_warnings};
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::database::has_cluster_id_mismatch;
-use crate::planner::facts::databases::regions;
+use crate::planner::facts::databases::{layout_change, regions};
 use crate::planner::facts::membership::deferred_work;
 use crate::planner::facts::objects::scope::{PlanScope, changed_clusters};
 use crate::planner::facts::objects::{differences, parts};
@@ -59,6 +59,7 @@ use crate::planner::rules::objects::{
     admission, consent, job_images, omissions, partial_plans, renamed, warnings,
 };
 use crate::planner::steps::ownership::{adopt, take_over};
+use crate::planner::steps::rebalance::place_databases;
 
 /// The dry runs that [`plan`] needs: new or changed objects, and one pod of each pool that gets new
 /// pods. A destroy needs none.
@@ -221,6 +222,7 @@ fn review(input: &PlanInput<'_>, draft: &mut PlanDraft) {
     draft.findings.merge(replication::check(input, draft));
     draft.findings.merge(running_backups::warn(input, draft));
     draft.findings.merge(stuck_replicas::check(input, draft));
+    place_databases::note_undirected_steps(input, draft);
     if input.operation.converges() {
         draft.findings.merge(restarts::refuse_other_changes(input, draft));
         draft.findings.merge(restarts::note_pending(input, draft));
@@ -274,6 +276,7 @@ fn seal(input: &PlanInput<'_>, mut plan: Plan, selection: &Selection) -> Plan {
         defers_nothing: !is_certain,
         ..FollowUp::default()
     });
+    plan.layouts = layout_change::find(input, &plan);
     plan.has_uncertain_moves = deferred_work::may_colocate_replicas(input, &plan);
     plan
 }

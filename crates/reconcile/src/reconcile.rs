@@ -4,7 +4,7 @@
 //! The caller supplies the approver and receives events, so a terminal, a test or a daemon can
 //! drive the same loop.
 
-mod after_restart;
+mod misplaced;
 pub mod checkup;
 pub mod drill;
 mod from_copy;
@@ -291,8 +291,8 @@ impl Reconciler<'_> {
             plans_left -= 1;
             plan = remaining;
         }
-        if operation.is_restart() {
-            return Ok(Box::pin(self.empty_compute_members(&request, plan)).await);
+        if matches!(operation, Operation::Restart { .. } | Operation::Replace { .. }) {
+            return Ok(Box::pin(self.move_misplaced_replicas(&request, plan)).await);
         }
         Ok((plan, ReconcileEnd::Complete))
     }

@@ -44,6 +44,12 @@ pub trait EngineSettings {
         None
     }
 
+    /// The feature that a setting configures, if only the vendor's enterprise edition has it and
+    /// the database does not report that edition.
+    fn enterprise_feature(&self, _setting: &str, _edition: Option<&str>) -> Option<&'static str> {
+        None
+    }
+
     /// True if a process beside the database server reads this setting.
     fn is_companion_setting(&self, _setting: &str) -> bool {
         false

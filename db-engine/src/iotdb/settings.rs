@@ -29,6 +29,18 @@ fn reader(setting: &str) -> Option<&'static str> {
 }
 
 impl EngineSettings for Iotdb {
+    /// The names are from TimechoDB's manual. Apache IoTDB does not support tiers, although its
+    /// template lists `tier_ttl_in_ms` (<https://github.com/apache/iotdb/issues/18500>).
+    fn enterprise_feature(&self, setting: &str, _edition: Option<&str>) -> Option<&'static str> {
+        let of_tiers =
+            ["tier_ttl_in_ms", "dn_default_space_usage_thresholds", "dn_tier_full_policy"];
+        if of_tiers.contains(&setting) {
+            Some("tiered storage")
+        } else {
+            setting.starts_with("object_storage_").then_some("object storage")
+        }
+    }
+
     fn check_setting_effect(&self, setting: &str, _value: &str) -> Option<SettingProblem> {
         (reader(setting) == Some("none")).then(|| {
             SettingProblem::Doubtful(Unsupported::new(

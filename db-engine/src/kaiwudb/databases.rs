@@ -39,7 +39,11 @@ pub(super) const KEYS: DatabaseKeys = DatabaseKeys {
     reserved_names: &BUILT_IN,
     check_path: None,
     options: &[],
-    unsupported_options: &[],
+    has_pools: false,
+    unsupported_options: &[(
+        "pools",
+        "remove the key. This database places its ranges itself, on all storage pools",
+    )],
     check: |_| Ok(()),
 };
 

@@ -4,7 +4,9 @@
 use super::obstacle::BalanceObstacle;
 use super::packing::draft::PlacementDraft;
 use super::shares::Shares;
-use crate::placement::to_u32;
+use crate::placement::layout::Layout;
+use crate::placement::separation::Separation;
+use crate::placement::{ReplicaMove, to_u32};
 
 /// How close a set of replica moves comes to balancing the members with the fewest bytes moved.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,6 +27,20 @@ pub struct Certificate {
 }
 
 impl Certificate {
+    /// Rates moves that a rule requires. Balance is not their goal, so no member counts as out of
+    /// bounds.
+    pub(super) fn for_required_moves(layout: &Layout, moves: &[ReplicaMove]) -> Self {
+        let mut after = layout.clone();
+        after.apply_moves(moves);
+        let draft = PlacementDraft::new(&after);
+        let shares = Shares::new(&after, &draft.held, Separation::Members, 0).ok();
+        let balance = shares.map(|shares| Self::new(&draft, &shares, 0));
+
+        let moved = moves.iter().map(|one| one.bytes).sum();
+        let (fullest, emptiest) = balance.map_or((0, 0), |found| (found.fullest, found.emptiest));
+        Self { bound: moved, moved, fullest, emptiest, outside: Vec::new(), obstacle: None }
+    }
+
     pub(super) fn new(draft: &PlacementDraft<'_>, shares: &Shares, bound: u64) -> Self {
         let (mut fullest, mut emptiest, mut outside) = (0, u64::MAX, Vec::new());
         for (index, held) in draft.held.iter().enumerate() {

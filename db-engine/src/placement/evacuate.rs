@@ -134,6 +134,7 @@ fn better_separated_target(
     let held = |to: &u32| draft.held[*to as usize];
     let accepts = |to: &u32| {
         layout.member(*to).move_role == MoveRole::Balanced
+            && layout.allows(layout.group_of(replica), *to)
             && !replicas.clone().any(|other| draft.planned[other] == *to)
             && held(to).saturating_add(draft.bytes(replica)) <= shares.hi[*to as usize]
     };
@@ -271,6 +272,8 @@ fn placement_error(
 pub struct ConflictCounts {
     /// The number of members that accept no replicas.
     pub closed: usize,
+    /// The number of members that the group's database may not use.
+    pub restricted: usize,
     /// The number of members that hold a replica of the same region group, before or after the
     /// moves.
     pub holders: usize,
@@ -286,6 +289,7 @@ impl ConflictCounts {
     pub(super) fn count(&mut self, conflict: TargetConflict) {
         match conflict {
             TargetConflict::Closed => self.closed += 1,
+            TargetConflict::Restricted => self.restricted += 1,
             TargetConflict::Holder => self.holders += 1,
             TargetConflict::Host => self.hosts += 1,
             TargetConflict::Zone => self.zones += 1,

@@ -123,7 +123,7 @@ impl<'a> MoveExplainer<'a> {
 
     /// Explains one move. Time: logarithmic in members and moves, plus a pass over the members
     /// without space for the largest moving replica, or over all members if hosts or zones are
-    /// separated.
+    /// separated or a database is restricted.
     pub fn explain(&self, one: ReplicaMove) -> MoveReason {
         let [opposite, to_source, from_target] = self.exchanges.for_move(one);
         if let Some(larger) = opposite.filter(|opposite| outweighs(*opposite, one)) {
@@ -190,7 +190,7 @@ impl<'a> MoveExplainer<'a> {
         };
         let mut skipped = SkippedMembers::default();
         skipped.barred.closed = fewer(&self.fill_levels.closed);
-        if self.rule.separates_hosts() {
+        if self.rule.separates_hosts() || self.layout.is_restricted() {
             let at = self.layout.all_holders();
             let replica = self.layout.replicas(one.group).find(|replica| at[*replica] == one.from);
             for member in self.layout.member_indexes().filter(is_emptier) {
@@ -323,6 +323,7 @@ impl SkippedMembers {
             (self.barred.hosts, format!("on a node that holds {group}")),
             (self.barred.zones, format!("in a zone that holds {group}")),
             (self.barred.closed, "not accepting replicas".to_owned()),
+            (self.barred.restricted, "outside the database's `pools`".to_owned()),
             (self.full, "without enough free space".to_owned()),
             (self.receiving, "receiving other replicas".to_owned()),
             (self.idle, "eligible but not chosen".to_owned()),

@@ -70,6 +70,25 @@ pub fn fill(
     Ok(PlacementOutcome { moves: draft.moves(), certificate })
 }
 
+/// True if a member that accepts replicas has fewer of them than its share. If false, any imbalance
+/// comes from regions that grew unevenly.
+pub fn has_underfilled_member(layout: &Layout) -> bool {
+    // Every running member counts towards the shares, whether or not it accepts more replicas.
+    let mut counted = layout.with_unit_sizes();
+    for index in layout.member_indexes() {
+        match layout.member(index).move_role {
+            MoveRole::SourceOnly => counted.set_move_role(index, MoveRole::Balanced),
+            MoveRole::Frozen => counted.set_move_role(index, MoveRole::Draining),
+            MoveRole::Balanced | MoveRole::Draining => {}
+        }
+    }
+
+    let counts = counted.bytes_per_member();
+    let Ok(shares) = Shares::new(&counted, &counts, Separation::Members, 0) else { return false };
+    let mut members = layout.members().iter().zip(counts).zip(shares.fair);
+    members.any(|((member, count), share)| member.move_role == MoveRole::Balanced && count < share)
+}
+
 /// Each member's limits, and the bytes that it must send or receive.
 struct FillLimits {
     rule: SeparationRule,

@@ -1,8 +1,11 @@
 //! The input of placement: members, region groups and their replicas. Columnar storage fits a
 //! million groups in about 60 MB.
 
+mod restriction;
+
 use std::collections::BTreeSet;
 
+use self::restriction::Restrictions;
 use crate::placement::{gcd, to_u32};
 
 /// The properties of a member that affect placement. Members are identified by index, in id order;
@@ -118,6 +121,7 @@ pub struct Layout {
     /// The index of the placeholder region group whose replicas stand for disk space reserved for
     /// future data.
     reserved_group: Option<u32>,
+    restrictions: Restrictions,
     total_bytes: u64,
 }
 
@@ -144,6 +148,7 @@ impl Layout {
             databases: Vec::new(),
             leaders: Vec::new(),
             reserved_group: None,
+            restrictions: Restrictions::default(),
             total_bytes: 0,
         }
     }
@@ -272,6 +277,25 @@ impl Layout {
 
     pub fn set_capacity(&mut self, member: u32, capacity: u64) {
         self.members[member as usize].capacity = capacity;
+    }
+
+    /// Sets the weight of each member, by index.
+    pub fn set_weights(&mut self, weights: impl IntoIterator<Item = u64>) {
+        for (member, weight) in self.members.iter_mut().zip(weights) {
+            member.weight = weight;
+        }
+        self.members = scale_weights(std::mem::take(&mut self.members));
+    }
+
+    /// Returns a copy in which each replica counts as one byte, and no member has a limit.
+    pub(super) fn with_unit_sizes(&self) -> Self {
+        let mut counted = self.clone();
+        counted.bytes.fill(1);
+        counted.total_bytes = counted.bytes.len() as u64;
+        for member in &mut counted.members {
+            member.capacity = u64::MAX;
+        }
+        counted
     }
 
     /// Returns a copy with additional empty members. Each has its own host, the first member's

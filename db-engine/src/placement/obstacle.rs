@@ -154,8 +154,9 @@ impl UnbalancedMember {
 
     fn describe(&self, name: impl Fn(u32) -> String, group: impl Fn(u32) -> String) -> String {
         let Self { conflicts, full, too_large, low_gain, unused, .. } = self;
-        let ConflictCounts { closed, holders, hosts, zones } = conflicts;
-        let all = closed + holders + hosts + zones + full + too_large + low_gain + unused;
+        let ConflictCounts { closed, restricted, holders, hosts, zones } = conflicts;
+        let barred = closed + restricted + holders + hosts + zones;
+        let all = barred + full + too_large + low_gain + unused;
         let member = name(self.member);
         let head = format!("{member} has {} of its fair share", format_permille(self.fill));
         let direction = if self.is_overloaded { "from this member" } else { "to this member" };
@@ -165,6 +166,7 @@ impl UnbalancedMember {
             (*hosts, "would put too many replicas of a group on one Kubernetes node"),
             (*zones, "would put too many replicas of a group in one zone"),
             (*closed, "would target a member that does not accept replicas"),
+            (*restricted, "would take a database out of its `pools`"),
             (*full, "would target a member without enough free space"),
             (*low_gain, "would reduce the imbalance by less than the data moved"),
             (*unused, "would improve the balance"),

@@ -12,9 +12,7 @@ use super::certificate::Certificate;
 use super::fill::PlacementOutcome;
 use super::layout::{Layout, MoveRole};
 use super::packing::draft::PlacementDraft;
-use super::separation::Separation;
 use super::separation_loss::FailureDomain;
-use super::shares::Shares;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SeparationRepair {
@@ -53,19 +51,8 @@ pub fn separate(layout: &Layout, widest: FailureDomain) -> SeparationRepair {
         without_room +=
             usize::from(domains().any(|domain| repair.best_move(group, domain, false).is_some()));
     }
-    let draft = &repair.draft;
-    let shares = Shares::new(layout, &draft.held, Separation::Members, 0).ok();
-    let balance = shares.map(|shares| Certificate::new(draft, &shares, draft.moved));
-    let (fullest, emptiest) = balance.map_or((0, 0), |balance| (balance.fullest, balance.emptiest));
-    // Balance is not the goal, so no member counts as out of bounds.
-    let certificate = Certificate {
-        bound: draft.moved,
-        moved: draft.moved,
-        fullest,
-        emptiest,
-        outside: Vec::new(),
-        obstacle: None,
-    };
+
+    let certificate = Certificate::for_required_moves(layout, &moves);
     SeparationRepair { outcome: PlacementOutcome { moves, certificate }, groups, without_room }
 }
 
@@ -164,7 +151,9 @@ impl<'a> SeparationDraft<'a> {
                     [self.draft.origin(other), self.draft.planned[other]].contains(&member)
                 };
                 let is_full = needs_room && !self.draft.has_room(member, self.draft.bytes(replica));
-                if on_host > limits.1 || is_full || layout.replicas(group).any(is_holder) {
+                let is_eligible =
+                    layout.allows(group, member) && !layout.replicas(group).any(is_holder);
+                if on_host > limits.1 || is_full || !is_eligible {
                     continue;
                 }
                 let candidate = ((in_zone, on_host), held, member);

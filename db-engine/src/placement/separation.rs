@@ -41,6 +41,8 @@ impl Separation {
 pub enum TargetConflict {
     /// The member accepts no replicas.
     Closed,
+    /// The group's database is restricted to other members.
+    Restricted,
     /// The member holds a replica of the group, before or after the moves.
     Holder,
     /// The member's host already has the maximum number of replicas of the region group.
@@ -54,7 +56,13 @@ pub enum TargetConflict {
 #[derive(Clone, Debug)]
 pub struct SeparationRule {
     separation: Separation,
-    /// The numbers of hosts and zones that replicas can spread over.
+    /// The failure domains of each class of groups, by class index.
+    domains: Vec<DomainCounts>,
+}
+
+/// The numbers of hosts and zones that a group's replicas can spread over.
+#[derive(Clone, Copy, Debug)]
+struct DomainCounts {
     hosts: u32,
     zones: u32,
 }
@@ -64,12 +72,18 @@ impl SeparationRule {
     /// accept none also count, so that a zone is not emptied just because it accepts no new
     /// replicas.
     pub fn for_moves(layout: &Layout, separation: Separation) -> Self {
-        let members =
-            || layout.members().iter().filter(|member| member.move_role != MoveRole::Draining);
-        let count = |ids: BTreeSet<u32>| to_u32(ids.len());
-        let hosts = count(members().map(|member| member.host).collect());
-        let zones = count(members().map(|member| member.zone).collect());
-        Self { separation, hosts, zones }
+        let mut domains = Vec::new();
+        for class in layout.classes() {
+            let (mut hosts, mut zones) = (BTreeSet::new(), BTreeSet::new());
+            for (index, member) in (0..).zip(layout.members()) {
+                if member.move_role != MoveRole::Draining && layout.admits(class, index) {
+                    hosts.insert(member.host);
+                    zones.insert(member.zone);
+                }
+            }
+            domains.push(DomainCounts { hosts: to_u32(hosts.len()), zones: to_u32(zones.len()) });
+        }
+        Self { separation, domains }
     }
 
     pub fn separates_zones(&self) -> bool {
@@ -80,14 +94,18 @@ impl SeparationRule {
         self.separation != Separation::Members
     }
 
-    /// The maximum number of replicas on one host, for a group of this size.
-    pub fn per_host(&self, replicas: u32) -> u32 {
-        if self.separates_hosts() { replicas.div_ceil(self.hosts.max(1)) } else { replicas }
+    /// The maximum number of a group's replicas on one host.
+    pub fn per_host(&self, layout: &Layout, group: u32) -> u32 {
+        let replicas = group_size(layout, group);
+        let hosts = self.domains[layout.class_of(group).index()].hosts;
+        if self.separates_hosts() { replicas.div_ceil(hosts.max(1)) } else { replicas }
     }
 
-    /// The maximum number of replicas in one zone, for a group of this size.
-    pub fn per_zone(&self, replicas: u32) -> u32 {
-        if self.separates_zones() { replicas.div_ceil(self.zones.max(1)) } else { replicas }
+    /// The maximum number of a group's replicas in one zone.
+    pub fn per_zone(&self, layout: &Layout, group: u32) -> u32 {
+        let replicas = group_size(layout, group);
+        let zones = self.domains[layout.class_of(group).index()].zones;
+        if self.separates_zones() { replicas.div_ceil(zones.max(1)) } else { replicas }
     }
 
     /// The conflict that prevents moving `replica` to member `to`, if any. `at` is
@@ -108,6 +126,10 @@ impl SeparationRule {
         if target.move_role != MoveRole::Balanced {
             return Some(TargetConflict::Closed);
         }
+        if !layout.allows(group, to) {
+            return Some(TargetConflict::Restricted);
+        }
+
         let source = layout.member(layout.all_holders()[replica]);
         let is_new_host = self.separates_hosts() && source.host != target.host;
         let mut on_host = 0;
@@ -119,7 +141,7 @@ impl SeparationRule {
                 is_new_host && locations.iter().any(|end| layout.member(*end).host == target.host),
             );
         }
-        if is_new_host && on_host >= self.per_host(group_size(layout, group)) {
+        if is_new_host && on_host >= self.per_host(layout, group) {
             return Some(TargetConflict::Host);
         }
         self.has_zone_conflict(layout, at, group, replica, to).then_some(TargetConflict::Zone)
@@ -143,8 +165,7 @@ impl SeparationRule {
             |locations: &[u32; 2]| locations.iter().any(|end| layout.member(*end).zone == zone);
         let in_zone =
             other_replica_locations(layout, at, group, replica).filter(is_in_zone).count();
-        u32::try_from(in_zone)
-            .is_ok_and(|in_zone| in_zone >= self.per_zone(group_size(layout, group)))
+        u32::try_from(in_zone).is_ok_and(|in_zone| in_zone >= self.per_zone(layout, group))
     }
 }
 

@@ -1,5 +1,7 @@
 //! Computes each member's fair share of bytes: proportional to its weight, and limited by its
-//! capacity and by zone separation.
+//! capacity, by zone separation and by the restrictions of databases.
+
+mod blocks;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,6 +24,9 @@ pub(super) struct Shares {
     /// Sets of members that balance independently: one per zone if no replica can change zones,
     /// otherwise a single set.
     pub(super) partitions: Vec<Vec<u32>>,
+    /// The factor by which a byte outside a member's limits counts, in sixteenths. The same byte
+    /// fills more of a smaller member.
+    severity: Vec<u64>,
 }
 
 /// The replicas exceed the members' capacity.
@@ -41,6 +46,10 @@ impl Shares {
         separation: Separation,
         tolerance: u32,
     ) -> Result<Self, InsufficientCapacity> {
+        if layout.is_restricted() {
+            return Self::by_block(layout, held, separation, tolerance);
+        }
+
         let members = layout.members();
         let tolerance = tolerance.min(MAX_TOLERANCE);
         let zones = ZoneLimits::new(layout, held, separation);
@@ -48,7 +57,7 @@ impl Shares {
         let count = members.len();
         let (mut fair, mut lo, mut hi) = (vec![0; count], vec![0; count], vec![u64::MAX; count]);
         for (index, member) in members.iter().enumerate() {
-            let most = cap(layout, held, index);
+            let most = zones.caps[index];
             match member.move_role {
                 MoveRole::Frozen => {}
                 MoveRole::Draining => hi[index] = 0,
@@ -62,7 +71,40 @@ impl Shares {
                 }
             }
         }
-        Ok(Self { fair, lo, hi, partitions: zones.partitions(layout) })
+        Ok(Self { fair, lo, hi, partitions: zones.partitions(layout), severity: severity(layout) })
+    }
+
+    /// Gives the members of each block their shares of that block's groups.
+    fn by_block(
+        layout: &Layout,
+        held: &[u64],
+        separation: Separation,
+        tolerance: u32,
+    ) -> Result<Self, InsufficientCapacity> {
+        // Groups can move from a full block to an emptier one, so the blocks are no partitions.
+        let partitions = ZoneLimits::new(layout, held, separation).partitions(layout);
+        let count = held.len();
+        let mut all = Self {
+            fair: vec![0; count],
+            lo: vec![0; count],
+            hi: held.to_vec(),
+            partitions,
+            severity: severity(layout),
+        };
+
+        let reserved = layout.reserved_bytes();
+        for block in blocks::find(layout) {
+            let subset =
+                layout.subset(&block.groups, |member| block.members.contains(&member), &reserved);
+            let shares = Self::new(&subset, &subset.bytes_per_member(), separation, tolerance)?;
+
+            for index in block.members.iter().map(|member| *member as usize) {
+                all.fair[index] = shares.fair[index];
+                all.lo[index] = shares.lo[index];
+                all.hi[index] = shares.hi[index];
+            }
+        }
+        Ok(all)
     }
 
     /// Computes the shares for a drain. The remaining members keep their replicas, and accept more
@@ -110,6 +152,7 @@ impl Shares {
             lo,
             hi,
             partitions: ZoneLimits::new(layout, held, separation).partitions(layout),
+            severity: severity(layout),
         })
     }
 
@@ -163,15 +206,24 @@ impl Shares {
         u64::try_from(thousandths).unwrap_or(u64::MAX)
     }
 
-    /// The bytes by which `held` is above a member's allowed maximum or below its allowed minimum.
+    /// The bytes by which `held` is above a member's allowed maximum or below its allowed minimum,
+    /// scaled to the member with the largest weight.
     pub(super) fn violation(&self, index: usize, held: u64) -> u64 {
-        self.excess(index, held).max(self.deficit(index, held))
+        let bytes = self.excess(index, held).max(self.deficit(index, held));
+        u64::try_from(u128::from(bytes) * u128::from(self.severity[index]) / 16).unwrap_or(u64::MAX)
     }
 
     pub(super) fn total_violation(&self, held: &[u64]) -> u128 {
         let outside = |(index, held): (usize, &u64)| u128::from(self.violation(index, *held));
         held.iter().enumerate().map(outside).sum()
     }
+}
+
+fn severity(layout: &Layout) -> Vec<u64> {
+    let staying = layout.members().iter().filter(|member| member.move_role != MoveRole::Draining);
+    let largest = staying.map(|member| member.weight).max().unwrap_or(0);
+    let severity = |member: &LayoutMember| (largest * 16).checked_div(member.weight);
+    layout.members().iter().map(|member| severity(member).unwrap_or(0).max(16)).collect()
 }
 
 /// The most bytes that a member can hold after the moves.
@@ -182,6 +234,14 @@ fn cap(layout: &Layout, held: &[u64], index: usize) -> u64 {
         MoveRole::SourceOnly => held[index].min(member.capacity),
         MoveRole::Frozen | MoveRole::Draining => 0,
     }
+}
+
+/// Returns [`cap`] for each member, but at most one copy of all data. A member holds only one
+/// replica of a group, however large its volume is.
+fn caps(layout: &Layout, held: &[u64]) -> Vec<u64> {
+    let largest = |group| layout.all_bytes()[layout.replicas(group)].iter().max();
+    let one_copy: u64 = layout.groups().filter_map(largest).sum();
+    (0..held.len()).map(|index| cap(layout, held, index).min(one_copy)).collect()
 }
 
 impl WaterLevel {
@@ -249,6 +309,8 @@ struct ZoneLimits {
     /// can change zones.
     is_isolated: bool,
     total: u128,
+    /// The largest share of each member.
+    caps: Vec<u64>,
 }
 
 impl ZoneLimits {
@@ -257,12 +319,14 @@ impl ZoneLimits {
         let counts = |role: MoveRole| role != MoveRole::Frozen;
         let all = members.iter().zip(held).filter(|(member, _)| counts(member.move_role));
         let total = all.map(|(_, held)| u128::from(*held)).sum();
+        let caps = caps(layout, held);
         if separation != Separation::Zones {
             return Self {
                 member_zones: vec![0; members.len()],
                 max_bytes: None,
                 is_isolated: false,
                 total,
+                caps,
             };
         }
         let rule = SeparationRule::for_moves(layout, separation);
@@ -274,13 +338,13 @@ impl ZoneLimits {
         for group in layout.groups() {
             let indexes = layout.replicas(group);
             let size = to_u32(indexes.len());
-            let per_zone = rule.per_zone(size);
+            let per_zone = rule.per_zone(layout, group);
             is_isolated &= u64::from(per_zone) * u64::from(zones) == u64::from(size)
                 && fills_zones(layout, group, per_zone, &target_zones);
             let sizes = indexes.map(|index| layout.all_bytes()[index]);
             most += u128::from(sizes.max().unwrap_or(0)) * u128::from(per_zone);
         }
-        Self { member_zones: of, max_bytes: Some(most), is_isolated, total }
+        Self { member_zones: of, max_bytes: Some(most), is_isolated, total, caps }
     }
 
     /// The bytes per unit of weight that each member should hold. The value differs only in full
@@ -300,18 +364,18 @@ impl ZoneLimits {
             let moves = |index: &&usize| layout.members()[**index].move_role != MoveRole::Frozen;
             for of in zones.values() {
                 let there = of.iter().filter(moves).map(|index| u128::from(held[*index])).sum();
-                fill_up(layout, held, of, there, &mut levels);
+                fill_up(layout, &self.caps, of, there, &mut levels);
             }
             return Ok(levels);
         }
         let mut left = self.total;
         loop {
             let members: Vec<usize> = zones.values().flatten().copied().collect();
-            fill_up(layout, held, &members, left, &mut levels);
+            fill_up(layout, &self.caps, &members, left, &mut levels);
             let Some(most) = self.max_bytes.filter(|_| zones.len() > 1) else { return Ok(levels) };
             let share = |index: &usize| {
                 let weight = layout.members()[*index].weight.max(1);
-                u128::from(levels[*index].share(weight, 1000).min(cap(layout, held, *index)))
+                u128::from(levels[*index].share(weight, 1000).min(self.caps[*index]))
             };
             // A rounding error does not make a zone full.
             let is_over = |of: &&Vec<usize>| of.iter().map(share).sum::<u128>() > most + 1;
@@ -322,7 +386,7 @@ impl ZoneLimits {
             }
             for zone in full {
                 let of = zones.remove(&zone).unwrap_or_default();
-                fill_up(layout, held, &of, most, &mut levels);
+                fill_up(layout, &self.caps, &of, most, &mut levels);
                 left = left.saturating_sub(most);
             }
         }
@@ -369,7 +433,7 @@ fn fills_zones(layout: &Layout, group: u32, per_zone: u32, target_zones: &BTreeS
 /// place.
 fn fill_up(
     layout: &Layout,
-    held: &[u64],
+    caps: &[u64],
     members: &[usize],
     bytes: u128,
     levels: &mut [WaterLevel],
@@ -378,14 +442,13 @@ fn fill_up(
         matches!(layout.members()[**index].move_role, MoveRole::Balanced | MoveRole::SourceOnly)
     };
     let order = || members.iter().filter(takes).copied();
-    let most = |index: usize| cap(layout, held, index);
     let mut left = bytes;
     for has_weight in [true, false] {
         let selected =
             || order().filter(|index| (layout.members()[*index].weight > 0) == has_weight);
         let weight = |index: usize| layout.members()[index].weight.max(1);
         let recipients =
-            selected().map(|index| CappedWeight { weight: weight(index), cap: most(index) });
+            selected().map(|index| CappedWeight { weight: weight(index), cap: caps[index] });
         let mut level = WaterLevel::new(recipients, left);
         left = if level.weights == 0 { level.total } else { 0 };
         if left > 0 {

@@ -26,8 +26,8 @@ fn database_spec(replicas: u32) -> DatabaseSpec {
         replicas,
         groups: Some(1),
         retention_days: Some(90),
-        is_relational: false,
         options: options.map(|(name, value)| (name.to_owned(), value.to_owned())).into(),
+        ..DatabaseSpec::default()
     }
 }
 

@@ -85,6 +85,21 @@ impl EngineSettings for Tdengine {
         types::check(version, setting, globals::normalize(value))
     }
 
+    /// The community build has no S3 client, and its audit functions are empty (`cmake/options.cmake`
+    /// and `auditMain.c` in TDengine 3.3.6). Later releases rename the `s3` settings to `ss`.
+    fn enterprise_feature(&self, setting: &str, edition: Option<&str>) -> Option<&'static str> {
+        if edition.is_some_and(|edition| edition != super::moves::COMMUNITY) {
+            return None;
+        }
+
+        let name = setting.to_ascii_lowercase();
+        if name.starts_with("s3") || name.starts_with("ss") && !name.starts_with("ssl") {
+            Some("object storage")
+        } else {
+            (name.starts_with("audit") || name == "enableauditdelete").then_some("the audit log")
+        }
+    }
+
     fn check_setting_effect(&self, setting: &str, value: &str) -> Option<SettingProblem> {
         match setting {
             "timezone" => effects::check_time_zone(value),

@@ -117,6 +117,7 @@ fn every_branch_applies_databases_and_settings() {
     for branch in KaiwudbVariant::ALL {
         let mut fixture = TestCluster::bootstrapped(branch, 5);
         let database = DatabaseSpec {
+            pools: Default::default(),
             replicas: 5,
             groups: None,
             retention_days: None,
@@ -165,6 +166,7 @@ fn only_kwdb_has_time_series_databases() {
     for branch in KaiwudbVariant::ALL {
         let mut fixture = TestCluster::bootstrapped(branch, 3);
         let database = DatabaseSpec {
+            pools: Default::default(),
             replicas: 3,
             groups: None,
             retention_days: None,

@@ -93,7 +93,6 @@ fn assert_valid(layout: &Layout, apart: Separation, found: &PlacementOutcome) {
     let (rule, after) = (SeparationRule::for_moves(layout, apart), after(layout, found));
     for group in groups(layout) {
         let (before, now) = (layout.holders(group), after.holders(group));
-        let size = u32::try_from(now.len()).unwrap();
         for (at, member) in now.iter().enumerate() {
             assert!(!now[..at].contains(member), "group {group} is twice on {member}");
             let zone = |it: &u32| layout.member(*it).zone;
@@ -102,8 +101,8 @@ fn assert_valid(layout: &Layout, apart: Separation, found: &PlacementOutcome) {
                 let same = of.iter().filter(|it| domain(it) == domain(member)).count();
                 u32::try_from(same).unwrap()
             };
-            assert!(count(now, &zone) <= rule.per_zone(size).max(count(before, &zone)));
-            assert!(count(now, &host) <= rule.per_host(size).max(count(before, &host)));
+            assert!(count(now, &zone) <= rule.per_zone(layout, group).max(count(before, &zone)));
+            assert!(count(now, &host) <= rule.per_host(layout, group).max(count(before, &host)));
         }
     }
     let bytes: u64 = found.moves.iter().map(|it| it.bytes).sum();
@@ -111,6 +110,7 @@ fn assert_valid(layout: &Layout, apart: Separation, found: &PlacementOutcome) {
     for one in &found.moves {
         assert_ne!(layout.member(one.from).move_role, MoveRole::Frozen, "{one:?}");
         assert_eq!(layout.member(one.to).move_role, MoveRole::Balanced, "{one:?}");
+        assert!(layout.allows(one.group, one.to), "{one:?}");
     }
 }
 
@@ -196,7 +196,7 @@ fn with_varied_sizes(layout: &Layout, max_permille: u64) -> Layout {
 }
 
 /// Members in zones, with groups of up to three replicas. In a few groups, the replica sizes differ.
-fn layouts(members: u32, most: usize) -> impl Strategy<Value = Layout> {
+pub(crate) fn layouts(members: u32, most: usize) -> impl Strategy<Value = Layout> {
     let member = (0..12_u32, 1..4_u64);
     let members = prop::collection::vec(member, 2..members as usize);
     let holders = prop::collection::btree_set(0..24_u32, 1..4);
@@ -217,8 +217,8 @@ fn layouts(members: u32, most: usize) -> impl Strategy<Value = Layout> {
                 capacity: if duty > 9 { 150 * weight } else { u64::MAX },
             };
             let mut layout = Layout::new((0..).zip(members).map(member).collect());
-            for (holders, bytes, odd) in groups {
-                let group = Group { kind: RegionKind::Data, database: 0, leader: None };
+            for (database, (holders, bytes, odd)) in (0..3).cycle().zip(groups) {
+                let group = Group { kind: RegionKind::Data, database, leader: None };
                 let holders = holders.into_iter().map(|it| it % count);
                 let holders: std::collections::BTreeSet<u32> = holders.collect();
                 let bytes_of = |at: u64| if odd == 0 { bytes + at } else { bytes };
@@ -233,7 +233,7 @@ fn layouts(members: u32, most: usize) -> impl Strategy<Value = Layout> {
     )
 }
 
-fn any_wanted() -> impl Strategy<Value = PlacementGoal> {
+pub(crate) fn any_wanted() -> impl Strategy<Value = PlacementGoal> {
     let apart =
         prop_oneof![Just(Separation::Members), Just(Separation::Hosts), Just(Separation::Zones)];
     (apart, 0..300_u32)
@@ -241,10 +241,10 @@ fn any_wanted() -> impl Strategy<Value = PlacementGoal> {
 }
 
 /// Checks the properties that hold for every result.
-fn check_properties(layout: &Layout, wanted: PlacementGoal) {
+pub(crate) fn check_properties(layout: &Layout, wanted: PlacementGoal) {
     let Ok(found) = fill(layout, wanted) else { return };
     assert_idempotent(layout, wanted, &found);
-    let layout = &with_uniform_sizes(layout);
+    let layout = &layout.with_uniform_sizes().unwrap_or_else(|| layout.clone());
     let certificate = &found.certificate;
     assert_valid(layout, wanted.separation, &found);
     if certificate.outside.is_empty() {

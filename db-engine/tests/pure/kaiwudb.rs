@@ -224,6 +224,7 @@ fn workloads_match_golden_files() {
 
 fn database(replicas: u32, keep_days: Option<u32>) -> DatabaseSpec {
     DatabaseSpec {
+        pools: Default::default(),
         replicas,
         groups: None,
         retention_days: keep_days,

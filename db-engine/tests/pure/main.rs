@@ -32,6 +32,7 @@ mod releases;
 mod repair_files;
 mod replication;
 mod rest;
+mod restrictions;
 mod rounds;
 mod idle;
 mod info;

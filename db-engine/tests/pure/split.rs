@@ -67,7 +67,7 @@ fn no_split_for_member_with_every_piece() {
     let replicas = [0, 1].map(|member| Replica { member, bytes: GIB });
     let group = Group { kind: RegionKind::Data, database: 0, leader: None };
     layout.push(group, &replicas).unwrap();
-    assert!(!is_balanced(&layout, GOAL));
+    assert!(is_balanced(&layout, GOAL), "no share exceeds one copy of the data");
     assert_eq!(groups_to_split(&layout, GOAL, 50), [0; 0]);
 }
 

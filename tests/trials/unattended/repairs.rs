@@ -359,3 +359,20 @@ fn failing_backup_is_tried_twice_for_each_scheduled_time() {
     site.runs(48);
     assert_eq!(site.run_with(None).end.unwrap().attention, [""; 0]);
 }
+
+#[test]
+fn new_groups_are_moved_to_their_pools() {
+    let site = |allow: &[Repair]| {
+        let cold = "database.\"root.load0\".pools = [\"cold\"]\n\
+                    pool.cold = { role = \"storage\", nodes = 3, storage = { tier = \"csi\", size = \"10Gi\" } }\n\
+                    pool.data =";
+        Site::without_data(stack_text("iotdb", "csi", allow).replacen("pool.data =", cold, 1))
+    };
+    let (site, _) = repaired(PlaceDatabases, site, |site| site.load(12));
+
+    let groups = site.cluster.databases["tsdb/db"].census().groups.into_values();
+    let placed = groups.filter(|group| group.database.as_deref() == Some("root.load0"));
+    let pods = Vec::from_iter(placed.flat_map(|group| group.replicas.into_values()));
+    assert!(!pods.is_empty() && pods.iter().all(|it| it.pod.starts_with("db-cold-")), "{pods:?}");
+    site.assert_converged();
+}

@@ -22,7 +22,7 @@ use super::site::{Ending, Site};
 use super::stacks::{ENGINES, key, stack_text};
 use crate::simulated::block_on;
 
-const REPAIRS: [Repair; 7] = [
+const REPAIRS: [Repair; 8] = [
     RestoreObjects,
     FinishApproved,
     RestartStuck,
@@ -30,6 +30,7 @@ const REPAIRS: [Repair; 7] = [
     ExpandVolumes,
     RenewCertificates,
     SeparateReplicas,
+    PlaceDatabases,
 ];
 
 const DAY: Duration = Duration::from_secs(86_400);

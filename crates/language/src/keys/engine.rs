@@ -108,7 +108,8 @@ fn number_key(key: &CountKey, description: &'static str) -> Key {
 pub(super) const DATABASES: Key = Key::new(
     "database",
     ValueType::Named("NAME", || {
-        EngineKind::ALL.into_iter().flat_map(engine_database_keys).collect()
+        let of_engines = EngineKind::ALL.into_iter().flat_map(engine_database_keys);
+        [POOLS].into_iter().chain(of_engines).collect()
     }),
     "Declares a database inside the cluster. tsinfra creates the database and alters it if \
      possible, but never drops it. Undeclared databases and omitted options are left unchanged. \
@@ -116,10 +117,11 @@ pub(super) const DATABASES: Key = Key::new(
      uses the table model.",
 );
 
-/// Returns an engine's database keys, marked as specific to that engine.
+/// Returns the database keys that only this engine has, marked as specific to it.
 fn engine_database_keys(engine: EngineKind) -> Vec<Key> {
     let keys = database_keys(driver(engine).info().database_keys);
-    keys.into_iter().map(|key| key.only_for(engine)).collect()
+    let own = keys.into_iter().filter(|key| key.name != POOLS.name);
+    own.map(|key| key.only_for(engine)).collect()
 }
 
 fn replicas_key(key: &CountKey, is_inherited: bool) -> Key {
@@ -153,6 +155,17 @@ fn option_key(option: &DatabaseOption) -> Key {
         .example(option.example)
 }
 
+const POOLS: Key = Key::new(
+    "pools",
+    ValueType::List(&ValueType::Text),
+    "The storage pools that hold the database's data. An apply moves the data there while clients \
+     write, and scale-out and scale-in keep it there. IoTDB creates new region groups on any \
+     member, so they are misplaced until the next apply, or until an unattended run that allows \
+     `place-databases`. Only for IoTDB and TDengine.",
+)
+.default("all storage pools")
+.example("[\"cold\"]");
+
 pub(crate) fn database_keys(keys: &DatabaseKeys) -> Vec<Key> {
     let replicas = keys.replicas.as_ref().map(|key| replicas_key(key, keys.inherits_replicas));
     let description = if keys.retention_is_retroactive {
@@ -180,6 +193,7 @@ pub(crate) fn database_keys(keys: &DatabaseKeys) -> Vec<Key> {
             "If `true`, tsinfra creates a relational database instead of a time-series database.";
         Key::new(name, ValueType::Bool, description).default("`false`").example("true")
     });
-    let own = [replicas, keep, groups, relational].into_iter().flatten();
+    let pools = keys.has_pools.then_some(POOLS);
+    let own = [replicas, keep, groups, relational, pools].into_iter().flatten();
     own.chain(keys.options.iter().map(option_key)).collect()
 }

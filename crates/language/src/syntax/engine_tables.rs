@@ -1,6 +1,8 @@
 //! Parses the engine-specific tables `[cluster.NAME.ENGINE]` and `[cluster.NAME.database.NAME]`,
 //! whose keys each engine defines.
 
+use std::collections::BTreeSet;
+
 use db_engine::cluster::{DatabaseSpec, EngineKind};
 use db_engine::drivers::driver;
 use db_engine::engine::{CountKey, CountKind, DatabaseKeys, Unsupported};
@@ -123,6 +125,7 @@ fn read_database(
         replicas: count(&keys.replicas).unwrap_or(inherited_replicas),
         groups: count(&keys.groups),
         is_relational: keys.relational.is_some_and(|key| table.flag(key)),
+        pools: if keys.has_pools { table.read("pools", read_pools) } else { BTreeSet::new() },
         ..DatabaseSpec::default()
     };
     let retention = keys.retention_key.and_then(|key| table.get(key));
@@ -142,6 +145,15 @@ fn read_database(
     }
     read_options(&table, keys, &mut database);
     Some(database)
+}
+
+fn read_pools(value: &Value<'_>) -> BTreeSet<String> {
+    let items = value.list();
+    if items.is_empty() && value.is_valid() {
+        let help = "list at least one pool, or remove the key to use all storage pools";
+        value.report_invalid("`pools` is empty", "no pool for the data", help);
+    }
+    items.iter().filter_map(Value::text).collect()
 }
 
 #[derive(Debug, thiserror::Error)]

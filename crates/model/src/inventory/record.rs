@@ -11,7 +11,7 @@ use crate::sealed::{self, Format, SealError};
 
 /// The format version of the history and of the control record, which follows the same rules as
 /// that of the state.
-pub const RECORD_FORMAT: Format = Format { major: 1, minor: 3 };
+pub const RECORD_FORMAT: Format = Format { major: 1, minor: 4 };
 
 /// The reason why the record in the ConfigMap `name` cannot be parsed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -47,6 +47,9 @@ pub struct RegionImpact {
     /// draining members.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub separates: bool,
+    /// The databases that the moves take to their `pools`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub placed_databases: Vec<String>,
 }
 
 impl RegionImpact {

@@ -84,7 +84,8 @@ rules! {
     Owner = "owner",
     /// `tsinfra forget` cannot stop managing only some pools of a cluster.
     PartOfACluster = "part-of-a-cluster",
-    /// Replicas of a region would, or might, end up on fewer Kubernetes nodes or in fewer zones.
+    /// Replicas of a region would, or might, end up on fewer Kubernetes nodes or in fewer zones, or
+    /// a database's `pools` cannot hold it.
     Placement = "placement",
     /// The namespace's Pod Security level does not allow the Jobs that prepare or wipe directories.
     PodSecurity = "pod-security",

@@ -239,6 +239,10 @@ impl Stack {
                 pool.name = original_name(renames, &ResourceAddress::pool(name, pool_name));
                 pool.name.clone()
             });
+            for database in cluster.databases.values_mut() {
+                let addresses = database.pools.iter().map(|pool| ResourceAddress::pool(name, pool));
+                database.pools = addresses.map(|pool| original_name(renames, &pool)).collect();
+            }
             cluster.name = original_name(renames, &ResourceAddress::cluster(name));
             cluster.name.clone()
         });

@@ -59,19 +59,21 @@ pub enum Repair {
     ReplaceMember,
     ExpandVolumes,
     RenewCertificates,
+    PlaceDatabases,
     SeparateReplicas,
     Backup,
     Drill,
 }
 
 impl Repair {
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::RestoreObjects,
         Self::FinishApproved,
         Self::RestartStuck,
         Self::ReplaceMember,
         Self::ExpandVolumes,
         Self::RenewCertificates,
+        Self::PlaceDatabases,
         Self::SeparateReplicas,
         Self::Backup,
         Self::Drill,
@@ -85,6 +87,7 @@ impl Repair {
             Self::ReplaceMember => "replace-member",
             Self::ExpandVolumes => "expand-volumes",
             Self::RenewCertificates => "renew-certificates",
+            Self::PlaceDatabases => "place-databases",
             Self::SeparateReplicas => "separate-replicas",
             Self::Backup => "backup",
             Self::Drill => "drill",

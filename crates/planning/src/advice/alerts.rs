@@ -3,7 +3,7 @@
 use tsinfra_model::k8s::object::Kind;
 use tsinfra_model::plan::invocation::Invocation;
 
-use super::{Advice, StatusAlert, disks};
+use super::{Advice, StatusAlert, disks, placement};
 use crate::model::concerns::{self};
 use crate::survey::StackSurvey;
 
@@ -27,5 +27,7 @@ pub fn all(survey: &StackSurvey, invocation: &Invocation) -> Vec<StatusAlert> {
             is_lasting: concern.is_lasting,
         });
     }
-    of_volumes.into_iter().chain(disks::shortages(survey, invocation)).chain(of_members).collect()
+    of_volumes.extend(disks::shortages(survey, invocation));
+    of_members.extend(placement::alerts(survey, invocation));
+    of_volumes.into_iter().chain(of_members).collect()
 }

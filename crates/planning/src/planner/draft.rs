@@ -139,6 +139,7 @@ impl PlanDraft {
             refusals: self.findings.refusals.into_iter().collect(),
             conflicts: self.findings.conflicts.into_iter().collect(),
             impacts: self.impacts,
+            layouts: BTreeMap::new(),
             notes: self.findings.notes,
             command_kind: input.operation.command_kind(),
             missing: self.missing,

@@ -99,6 +99,7 @@ const BEFORE_STEPS: &[Check] = &[
     Check::AfterChanges(databases::replication::warn_always_async),
     Check::Cluster(|_, cluster| membership::zone_quorum::warn(cluster)),
     Check::Cluster(membership::declared_layout::warn),
+    Check::Cluster(databases::database_pools::check),
 ];
 
 /// Computes the object changes of an apply, and the refusals and notes that do not depend on its

@@ -23,9 +23,9 @@ use crate::desired::seed;
 use crate::desired::spread::locality;
 use crate::model::cluster::ClusterModel;
 use crate::model::{replication, upgrade};
-use crate::planner::facts::databases::identity_record;
 use crate::planner::facts::databases::restores::{ClusterRestore, cluster_restore};
 use crate::planner::facts::databases::{database, versions};
+use crate::planner::facts::databases::{identity_record, placement_record};
 use crate::planner::facts::membership::members::online_settings;
 use crate::planner::facts::membership::{deferred_work, deleted_members};
 use crate::planner::facts::objects::ownership::{self, is_managed_or_labeled};
@@ -103,6 +103,7 @@ pub fn intent(input: &PlanInput<'_>, plan: &Plan, parts: &ObjectOwners) -> Inven
             entry.peers = seed::peer_addresses(input.stack, cluster.declared);
             entry.upgrade = upgrade_record(input, plan, cluster);
             entry.backups = backup_records(input, plan, cluster.name);
+            placement_record::store(input, plan, cluster, entry);
             if let Some(view) = input.observed.users.get(cluster.name) {
                 if let Ok(existing) = &view.existing {
                     entry.users.retain(|name| existing.accounts.contains_key(name));

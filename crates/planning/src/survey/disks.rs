@@ -18,10 +18,10 @@ pub async fn read(world: &dyn World, survey: &mut StackSurvey) -> Result<(), Rea
                 Some(((*claim).clone(), VolumeMount::find(member.pod?, claim)?))
             }));
         }
-        let partitioned = cluster.topology.filter(|topology| {
-            topology.replicas.as_ref().is_some_and(|map| map.has_sizes && !map.slots.is_empty())
-        });
-        let query = partitioned.map(|topology| (cluster.database.clone(), topology.clone()));
+
+        // The topology lists these replicas, but not with all sizes and partitions.
+        let with_replicas = cluster.topology.filter(|topology| topology.replicas.is_some());
+        let query = with_replicas.map(|topology| (cluster.database.clone(), topology.clone()));
         scope.replica_maps.extend(query);
     }
     let seen = world.observe(&scope).await?;

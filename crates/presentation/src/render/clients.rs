@@ -7,6 +7,7 @@ use db_engine::cluster::ClientProtocol;
 use db_engine::database_change::DatabaseCondition;
 use db_engine::drivers::driver;
 use db_engine::engine::ClientEndpoint;
+use serde_json::{Value, json};
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::k8s::views::ServiceView;
 use tsinfra_model::names;
@@ -90,6 +91,29 @@ pub fn summary(stack: &Stack, observed: &Observed, invocation: &Invocation) -> S
         }
     }
     text
+}
+
+/// Returns the addresses at which clients reach a cluster, or `null` if it has no client Service.
+pub(super) fn json(stack: &Stack, cluster: &Cluster, observed: &Observed) -> Value {
+    let Some(service) = observed.objects.get(&services::client_key(stack, cluster)) else {
+        return Value::Null;
+    };
+    let service = service.as_service();
+
+    let mut ports = serde_json::Map::new();
+    for (protocol, port) in members::client_protocols(stack, cluster) {
+        let entry = service.ports().find(|entry| entry.port() == Some(i64::from(port.number)));
+        if let Some(entry) = entry {
+            let numbers = json!({ "port": port.number, "node_port": entry.node_port() });
+            ports.insert(protocol.as_str().to_owned(), numbers);
+        }
+    }
+
+    json!({
+        "host": names::client_host(&cluster.name, &stack.namespace, &stack.cluster_domain),
+        "external_host": service.load_balancer_ip().or(service.load_balancer_host()),
+        "ports": ports,
+    })
 }
 
 struct ClusterAccess<'a> {

@@ -7,6 +7,7 @@ mod boxes;
 mod changes;
 mod graph;
 mod layers;
+mod layout;
 mod regions;
 mod stages;
 mod steps;
@@ -71,6 +72,7 @@ fn body(plan: &Plan, full: bool) -> Markup {
     html! {
         (summary::header(plan))
         main {
+            (layout::section(plan))
             (summary::impact(plan))
             (refusals(plan))
             (notes(plan))

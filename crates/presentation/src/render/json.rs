@@ -45,6 +45,7 @@ pub fn plan(plan: &Plan) -> Value {
         "blocked": plan.refusals,
         "conflicts": plan.conflicts,
         "regions": plan.impacts,
+        "layouts": plan.layout_changes(),
         "notes": plan.notes,
         "not_running": plan.missing,
         "summary": plan.summary(),

@@ -17,7 +17,7 @@ use tsinfra_model::stack::ResourceMove;
 
 use super::paint::Paint;
 pub use super::sections::impact::{deleted_amount, moved_amount};
-use super::sections::{drift, impact, region_impact, stages, step_groups, steps, values};
+use super::sections::{drift, impact, layout, region_impact, stages, step_groups, steps, values};
 use super::text::{NAME_MAX, count, escape_untrusted, line_width, paragraph, truncate, wrap};
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -69,8 +69,11 @@ pub fn plan(plan: &Plan, style: Style) -> String {
     text.push_str(&moved(plan));
     text.extend(objects);
     text.push_str(&conflicts(plan));
-    for impact in &plan.impacts {
-        text.push_str(&region_impact::format_impact(plan, impact, is_full));
+    let regions = plan.impacts.iter().map(|it| region_impact::format_impact(plan, it, is_full));
+    let regions = String::from_iter(regions);
+    text.push_str(&regions);
+    if !is_outline {
+        text.push_str(&layout::section(plan, is_full, !regions.is_empty(), style.paint));
     }
 
     // A backup or a restore changes no objects, and its duration depends on data whose size is

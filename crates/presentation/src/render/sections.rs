@@ -2,6 +2,7 @@
 
 pub mod drift;
 pub(crate) mod impact;
+pub(crate) mod layout;
 pub mod leaders;
 pub mod region_impact;
 pub(crate) mod stages;

@@ -199,6 +199,9 @@ fn write_cluster(stack: &Stack, cluster: &Cluster, page: &mut TextBuffer) {
     let group = driver(cluster.engine).info().terms.group;
     for (name, database) in &cluster.databases {
         let groups = database.groups.map(|groups| format!(", {}", count(groups as usize, group)));
+        let pools = Vec::from_iter(database.pools.iter().map(|pool| format!("`{pool}`")));
+        let pools =
+            if pools.is_empty() { String::new() } else { format!(", on {}", pools.join(" and ")) };
         let options =
             database.options.iter().map(|(name, value)| [", ", name, " ", value].concat());
         let keep = database
@@ -207,9 +210,9 @@ fn write_cluster(stack: &Stack, cluster: &Cluster, page: &mut TextBuffer) {
         page.line(
             1,
             &format!(
-                "database `{name}`: {}{}{}{}{}",
+                "database `{name}`: {}{}{}{}{}{pools}",
                 if database.is_relational { "relational, " } else { "" },
-                count(database.replicas as usize, "replica"),
+                count(cluster.replicas_of(database) as usize, "replica"),
                 groups.unwrap_or_default(),
                 keep.unwrap_or_default(),
                 options.collect::<String>(),

@@ -2,18 +2,14 @@
 
 mod disks;
 pub mod history;
+mod members;
 pub mod tolerance;
 pub mod unattended;
 
 use std::collections::BTreeMap;
 
-use comfy_table::{Table, presets};
-use db_engine::cluster::VolumeContent;
 use db_engine::engine::{EngineTerms, Topology, host};
 use serde_json::{Value, json};
-use tsinfra_model::diagnosis::claim::{ClaimCondition, ClaimDiagnosis};
-use tsinfra_model::diagnosis::member::MemberCondition;
-use tsinfra_model::diagnosis::pod::{PodProblem, why_pod_not_ready};
 use tsinfra_model::k8s::object::LABEL_STACK;
 use tsinfra_model::lock::StackLock;
 use tsinfra_model::observed::shutdown::Shutdown;
@@ -24,14 +20,12 @@ use tsinfra_model::plan::upgrade::UpgradeProgress;
 use tsinfra_model::stack::Stack;
 use tsinfra_model::stack::addresses::ResourceAddress;
 use tsinfra_model::wording::{capitalized, count};
-use tsinfra_planning::advice::disks::forecast::{ClusterDisks, Disk, StackSamples};
+use tsinfra_planning::advice::disks::forecast::StackSamples;
 use tsinfra_planning::advice::replication::health;
 use tsinfra_planning::advice::{self, Advice};
 use tsinfra_planning::desired::{Desired, DesiredCluster, interference_warnings};
 use tsinfra_planning::model::cluster::ClusterModel;
-use tsinfra_planning::model::member::MemberModel;
-use tsinfra_planning::model::pool::PoolModel;
-use tsinfra_planning::model::roster::RosterFilter;
+use tsinfra_planning::model::layout::LayoutSources;
 use tsinfra_planning::model::tolerance::deployment::Deployment;
 use tsinfra_planning::model::{Model, upgrade};
 
@@ -39,129 +33,7 @@ use super::outcome::held_by;
 use super::paint::Paint;
 use super::replication;
 use super::sections::leaders;
-use super::text::{
-    MAX_DISPLAYED_CHARS, WIDTH_MAX, escape_untrusted, line_width, paragraph, truncate, wrap,
-};
-
-/// The JSON value of `pod` for a member without a pod. Scripts compare it, so it must not change.
-const NO_POD: &str = "not there";
-
-/// The maximum width of the POD column in the `status` table. A longer pod status is printed below
-/// the table.
-const POD_WIDTH: usize = 20;
-
-/// The maximum number of characters in a table cell, equal to the length limit of an RFC 1123
-/// label.
-const CELL_MAX: usize = 63;
-
-struct MemberRow {
-    name: String,
-    /// The member's type, such as `DataNode`.
-    title: String,
-    /// `ready`, or the reason why the pod is not ready.
-    pod: String,
-    node: String,
-    zone: Option<String>,
-    /// True if the pod is ready, and the database reports the member as running.
-    is_healthy: bool,
-    /// The phase and the size of the member's PVCs.
-    claim: String,
-    disks: Vec<Disk>,
-    /// The member's ID and status in the database, such as `3 Running`.
-    database: String,
-    /// The number of region replicas on the member.
-    regions: String,
-    /// The version in the pod's image.
-    version: Option<String>,
-}
-
-impl MemberRow {
-    fn new(
-        pool: Option<&PoolModel<'_>>,
-        member: &MemberModel<'_>,
-        observed: &Observed,
-        disks: &ClusterDisks<'_>,
-    ) -> Self {
-        let name = member.key.name.clone();
-        let entry = member.listed.map(|(_, entry)| entry);
-        let title = pool.map(|pool| pool.title).or(entry.map(|entry| entry.kind.as_str()));
-        let pod = match member.pod.map(|pod| why_pod_not_ready(&member.key, pod, observed)) {
-            None => NO_POD.to_owned(),
-            Some(None) => "ready".to_owned(),
-            Some(Some(PodProblem { why, .. })) => {
-                why.trim_start_matches(&name).trim_start_matches([':', ' ']).to_owned()
-            }
-        };
-        let (database, regions) = match entry {
-            Some(entry) => (format!("{} {}", entry.id, entry.status), entry.regions.to_string()),
-            None if member.has_topology => ("not listed".to_owned(), "-".to_owned()),
-            None => ("?".to_owned(), "?".to_owned()),
-        };
-        Self {
-            name,
-            title: title.unwrap_or("-").to_owned(),
-            pod,
-            node: member.node.unwrap_or("-").to_owned(),
-            zone: member.zone().or_else(|| member.volume_zone()).map(str::to_owned),
-            is_healthy: member.condition() == MemberCondition::Serving,
-            claim: claims(member, observed),
-            disks: disks.of(pool, member),
-            database,
-            regions,
-            version: member
-                .pod
-                .and_then(|pod| upgrade::pod_version(pod.as_pod()))
-                .map(str::to_owned),
-        }
-    }
-}
-
-fn member_rows(
-    samples: &StackSamples,
-    cluster: &ClusterModel<'_>,
-    observed: &Observed,
-) -> Vec<MemberRow> {
-    let disks = ClusterDisks::new(samples, observed, cluster);
-    let members = cluster.roster.members(RosterFilter::Current);
-    members
-        .map(|member| MemberRow::new(cluster.pool_of(&member.address), member, observed, &disks))
-        .collect()
-}
-
-/// Formats the phase and size of a member's PVCs. The phase of an additional PVC is shown only if
-/// it differs from the data PVC's.
-fn claims(member: &MemberModel<'_>, observed: &Observed) -> String {
-    let diagnose = |content| {
-        let (key, live) = member.claim(content)?;
-        Some(ClaimDiagnosis::new(observed, key, live))
-    };
-    let phase = |claim: ClaimDiagnosis<'_>| match claim.condition {
-        ClaimCondition::NeverBound | ClaimCondition::Binding => "Pending".to_owned(),
-        ClaimCondition::Lost => "Lost".to_owned(),
-        ClaimCondition::Settled | ClaimCondition::Expanding(_) => "Bound".to_owned(),
-        ClaimCondition::Deleting | ClaimCondition::VolumeDeleting { .. } => {
-            "Terminating".to_owned()
-        }
-    };
-    // A static volume may be larger than the request, but never smaller.
-    let size = |claim: ClaimDiagnosis<'_>| match claim.condition {
-        ClaimCondition::Expanding(_) => {
-            format!("{} ({} requested)", claim.capacity.unwrap_or("?"), claim.request)
-        }
-        _ => claim.request.to_owned(),
-    };
-    let data = diagnose(VolumeContent::Data);
-    let mut cell = data.map_or("-".to_owned(), |claim| format!("{} {}", phase(claim), size(claim)));
-    for content in VolumeContent::SEPARABLE {
-        let Some(claim) = diagnose(content) else { continue };
-        cell += &if data.map(phase) == Some(phase(claim)) {
-            format!(", {} {}", content.as_str(), size(claim))
-        } else {
-            format!(", {} {} {}", content.as_str(), phase(claim), size(claim))
-        };
-    }
-    cell
-}
+use super::text::{MAX_DISPLAYED_CHARS, escape_untrusted, truncate, wrap};
 
 /// Summarizes a database's version and ID in one line, or explains why they are unknown.
 pub fn database_line(cluster: &DesiredCluster, observed: &Observed) -> String {
@@ -210,7 +82,8 @@ fn lock(stack: &Stack, observed: &Observed) -> Option<StackLock> {
 
 /// Formats the `status` lines about a database's quorum members, query nodes, leaders per node and
 /// operations in progress.
-fn topology_lines(topology: &Topology, terms: &EngineTerms) -> String {
+fn topology_lines(cluster: &ClusterModel<'_>, topology: &Topology) -> String {
+    let terms = cluster.engine.info().terms;
     let mut statuses: Vec<&String> = Vec::new();
     for voter in topology.voters.values() {
         statuses.extend(Some(&voter.status).filter(|status| !statuses.contains(status)));
@@ -221,7 +94,14 @@ fn topology_lines(topology: &Topology, terms: &EngineTerms) -> String {
         format!("{} {} {status}", names.join(", "), if names.len() == 1 { "is" } else { "are" })
     };
     let voters: Vec<String> = statuses.into_iter().map(describe).collect();
-    let compute: Vec<&str> = topology.compute_members.iter().map(|address| host(address)).collect();
+
+    // The table already lists the members of compute pools.
+    let compute = topology
+        .compute_members
+        .iter()
+        .filter(|address| cluster.pool_of(address).is_none_or(|pool| pool.role.stores_data()));
+    let compute = Vec::from_iter(compute.map(|address| host(address)));
+
     let all = [
         (terms.voter, voters.join("; ")),
         (terms.compute_member.unwrap_or_default(), compute.join(", ")),
@@ -316,73 +196,6 @@ pub fn next_json(advice: Option<&Advice>) -> Value {
     json!(advice.map(|advice| json!({ "why": advice.why, "command": advice.command })))
 }
 
-/// Formats a cluster's members as a table, and the pod states that are too long for it.
-fn member_table(
-    rows: &[MemberRow],
-    terms: &EngineTerms,
-    is_stopped: bool,
-    paint: Paint,
-) -> (String, String) {
-    let held = format!("{}S", terms.shard.to_uppercase());
-    let header =
-        ["MEMBER", "ROLE", "VERSION", "POD", "NODE", "ZONE", "PVC", "USED", "DATABASE", &held];
-    let (mut cells, mut reasons) = (vec![header.map(str::to_owned)], String::new());
-    for member in rows {
-        let MemberRow { name, title, pod, node, claim, database, regions, .. } = member;
-        let pod = match pod.as_str() {
-            NO_POD if is_stopped => "stopped",
-            NO_POD => "missing",
-            long if long.chars().count() > POD_WIDTH => {
-                reasons.push_str(&paragraph(&format!("{name}: {long}"), "  ", "    "));
-                "see below"
-            }
-            short => short,
-        };
-        let [version, zone] =
-            [&member.version, &member.zone].map(|cell| cell.as_deref().unwrap_or("-"));
-        let used = disks::cell(&member.disks);
-        let row = [name, title, version, pod, node, zone, claim, &used, database, regions];
-        cells.push(row.map(|cell: &str| escape_untrusted(&truncate(cell, CELL_MAX))));
-    }
-
-    let has_zones = rows.iter().any(|member| member.zone.is_some());
-    let all = Vec::from_iter(header.into_iter().filter(|name| has_zones || *name != "ZONE"));
-    let mut tables = vec![table_of(&cells, &all)];
-
-    // A narrow terminal would wrap every row, so the pods and the database get a table each.
-    let fits = tables[0].lines().all(|line| line.trim_end().chars().count() <= line_width());
-    if !fits && line_width() < WIDTH_MAX {
-        let of_database = ["MEMBER", "ROLE", "VERSION", "DATABASE", &held];
-        let mut of_pods = all.clone();
-        of_pods.retain(|name| *name == "MEMBER" || !of_database.contains(name));
-        tables = vec![table_of(&cells, &of_pods), table_of(&cells, &of_database)];
-    }
-
-    let paint_table = |table: &Table| -> String {
-        let members = std::iter::once(None).chain(rows.iter().map(Some));
-        let lines = table.lines().zip(members).map(|(line, member)| match member {
-            None => paint.strong(line.trim_end()) + "\n",
-            Some(member) if member.is_healthy => paint.added(line.trim_end()) + "\n",
-            Some(_) if is_stopped => paint.faint(line.trim_end()) + "\n",
-            Some(_) => paint.removed(line.trim_end()) + "\n",
-        });
-        lines.collect()
-    };
-    (Vec::from_iter(tables.iter().map(paint_table)).join("\n"), reasons)
-}
-
-/// Builds a table from its header and its rows, with the columns that have these headings.
-fn table_of<const COLUMNS: usize>(cells: &[[String; COLUMNS]], headings: &[&str]) -> Table {
-    let mut table = Table::new();
-    table.load_style(presets::NOTHING);
-
-    for row in cells {
-        let shown = row.iter().zip(&cells[0]).filter(|(_, name)| headings.contains(&name.as_str()));
-        table.add_row(shown.map(|(cell, _)| cell));
-    }
-    table
-}
-
 pub fn text(stack: &Stack, desired: &Desired, observed: &Observed, paint: Paint) -> String {
     let mut text = format!("Stack `{}` in namespace `{}`\n", stack.name, stack.namespace);
     text.push_str(&lock(stack, observed).map_or_else(String::new, |lock| held_by(&lock)));
@@ -393,14 +206,15 @@ pub fn text(stack: &Stack, desired: &Desired, observed: &Observed, paint: Paint)
         let terms = cluster.engine.info().terms;
         let line = format!("Cluster `{name}` ({engine}): {}", database_line(cluster, observed));
         text.push_str(&format!("\n{}\n\n", wrap(&line, "", "  ")));
-        let rows = member_rows(&samples, cluster, observed);
-        let (table, mut reasons) =
-            member_table(&rows, terms, shutdown(cluster, observed).is_some(), paint);
+        let rows = members::rows(&samples, cluster, observed);
+        let layout = LayoutSources::new(stack, observed, &cluster.roster).layout(|_, _| true);
+        let is_stopped = shutdown(cluster, observed).is_some();
+        let (table, mut reasons) = members::table(&rows, &layout, terms, is_stopped, paint);
         text.push_str(&table);
         reasons.push_str(&disks::unmeasured(cluster, observed));
         reasons.extend(upgrade::unfinished(stack, observed, cluster).as_ref().map(upgrade_lines));
         if let Some(topology) = cluster.topology {
-            reasons.push_str(&topology_lines(topology, terms));
+            reasons.push_str(&topology_lines(cluster, topology));
             let counts = colocation::colocated_groups(observed, &stack.namespace, topology);
             reasons.push_str(&colocated(counts, terms));
         }
@@ -456,23 +270,13 @@ pub fn json(stack: &Stack, desired: &Desired, observed: &Observed) -> Value {
     let model = Model::new(stack, desired, observed);
     let samples = StackSamples::read(stack, observed);
     let clusters = model.clusters.iter().map(|cluster| {
-        let members: Vec<Value> = member_rows(&samples, cluster, observed)
-            .into_iter()
-            .map(|member| {
-                json!({
-                    "name": member.name,
-                    "runs": member.title,
-                    "pod": member.pod,
-                    "node": member.node,
-                "zone": member.zone,
-                    "claim": member.claim,
-                    "disks": disks::json(&member.disks),
-                    "database": member.database,
-                    "regions": member.regions,
-                    "version": member.version,
-                })
-            })
-            .collect();
+        let rows = members::rows(&samples, cluster, observed);
+        let layout = LayoutSources::new(stack, observed, &cluster.roster).layout(|_, _| true);
+        let misplaced = cluster.misplaced_data(observed).into_iter().map(|(database, data)| {
+            let data =
+                json!({ "groups": data.groups, "bytes": data.bytes, "members": data.members });
+            (database.to_owned(), data)
+        });
         let health = health(desired, cluster.desired, observed);
         let upgrade = upgrade::unfinished(stack, observed, cluster).map(upgrade_json);
         let tolerance = Deployment::observe(observed, &cluster.database)
@@ -480,7 +284,10 @@ pub fn json(stack: &Stack, desired: &Desired, observed: &Observed) -> Value {
         (
             cluster.address.name().to_owned(),
             json!({
-                "members": members,
+                "members": members::json(&rows, &layout),
+                "layout": layout,
+                "misplaced": serde_json::Map::from_iter(misplaced),
+                "clients": super::clients::json(stack, cluster.declared, observed),
                 "database": observed.databases.get(cluster.name),
                 "id_on_record": observed.stored_cluster_id(cluster.name),
                 "replication": replication::json(health.lag.as_ref()),

@@ -54,7 +54,7 @@ impl<'a> FlowNetwork<'a> {
         let zone = |member: u32| if is_by_zone { layout.member(member).zone } else { 0 };
         let mut by_zone: BTreeMap<u32, Vec<u32>> = BTreeMap::new();
         targets.iter().for_each(|target| by_zone.entry(zone(*target)).or_default().push(*target));
-        let per_zone = SeparationRule::for_moves(layout, apart).per_zone(3);
+        let per_zone = SeparationRule::for_moves(layout, apart).per_zone(layout, 0);
         let all = if is_by_zone { zones(layout) } else { BTreeSet::from([0]) };
         for group in groups.filter(moves) {
             network.add_group(group, &is_source, &zone, &by_zone, per_zone, &all);

@@ -120,7 +120,7 @@ fn separation_violations(layout: &Layout, apart: Separation) -> usize {
     let is_broken = |group: &u32| {
         let holders = layout.holders(*group);
         let zone = |member: &u32| layout.member(*member).zone;
-        let most = rule.per_zone(u32::try_from(holders.len()).unwrap_or(u32::MAX)) as usize;
+        let most = rule.per_zone(layout, *group) as usize;
         holders.iter().any(|one| {
             holders.iter().filter(|other| *other == one).count() > 1
                 || holders.iter().filter(|other| zone(other) == zone(one)).count() > most

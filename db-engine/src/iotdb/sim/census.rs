@@ -23,7 +23,12 @@ pub(super) fn take(sim: &IotdbSim) -> Census {
         }
         // Schema regions use Raft. Any one replica of a data region accepts a write.
         let needed = if region.is_schema { region.nodes.len() / 2 + 1 } else { 1 };
-        let group = GroupCensus { accepts_writes: writable >= needed, replicas };
+        let database = sim.databases.get(region.database as usize).filter(|_| !region.is_schema);
+        let group = GroupCensus {
+            database: database.cloned(),
+            accepts_writes: writable >= needed,
+            replicas,
+        };
         groups.insert(region.id.unwrap_or(index as i64), group);
     }
     let has_data_node =

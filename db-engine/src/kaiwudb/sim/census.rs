@@ -27,7 +27,7 @@ pub(super) fn take(sim: &KaiwudbSim) -> Census {
         0 | 1 => sim.has_quorum(),
         _ => sim.placement().iter().all(has_quorum),
     };
-    let groups = [(0, GroupCensus { accepts_writes, replicas })].into();
+    let groups = [(0, GroupCensus { database: None, accepts_writes, replicas })].into();
     Census { voters: Vec::new(), is_available: accepts_writes, groups, lost_rows: 0 }
 }
 

@@ -83,7 +83,9 @@ impl<'a> ChainSearch<'a> {
     fn can_move(&self, draft: &mut PlacementDraft<'_>, replica: usize, to: u32) -> bool {
         match draft.conflict(self.rule, replica, to) {
             None => true,
-            Some(TargetConflict::Closed | TargetConflict::Holder) => false,
+            Some(TargetConflict::Closed | TargetConflict::Restricted | TargetConflict::Holder) => {
+                false
+            }
             Some(TargetConflict::Host | TargetConflict::Zone) => {
                 self.assign_targets(draft, &[(replica, to)]).is_some()
             }

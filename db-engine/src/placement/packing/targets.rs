@@ -26,6 +26,8 @@ pub(crate) struct TargetAvailability<'a> {
     /// The number of replicas of each region group that are selected to move. Empty if `targets` is
     /// empty.
     selected: Vec<u8>,
+    /// Whether any receiving member admits each class of groups, by class index.
+    has_receiver: Vec<bool>,
 }
 
 impl<'a> TargetAvailability<'a> {
@@ -36,17 +38,27 @@ impl<'a> TargetAvailability<'a> {
     ) -> Self {
         let accepts = |index: &u32| quotas.receive[*index as usize] > 0;
         let mut targets: Vec<u32> = draft.layout.member_indexes().filter(accepts).collect();
+        let classes = draft.layout.classes();
+        let has_receiver = classes
+            .map(|class| targets.iter().any(|target| draft.layout.admits(class, *target)))
+            .collect();
+
         if targets.len() > FEW_TARGETS {
             targets.clear();
         }
         let groups = if targets.is_empty() { 0 } else { draft.layout.group_count() };
-        Self { rule, targets, selected: vec![0; groups] }
+        Self { rule, targets, selected: vec![0; groups], has_receiver }
     }
 
     /// True if some member can still take a replica after the other selected replicas of its region
     /// group are placed.
     pub(crate) fn has_target(&self, draft: &PlacementDraft<'_>, replica: u32) -> bool {
         let group = draft.layout.group_of(replica as usize);
+        if draft.layout.is_restricted() && !self.has_receiver[draft.layout.class_of(group).index()]
+        {
+            return false;
+        }
+
         let is_open = |to: &&u32| {
             self.rule
                 .conflict(draft.layout, &draft.planned, group, replica as usize, **to)
@@ -66,13 +78,15 @@ impl<'a> TargetAvailability<'a> {
     }
 }
 
-/// Target members ordered by deficit, with one queue per zone if zones are separated.
+/// Target members ordered by deficit. The members of one queue admit the same groups, and are in
+/// one zone if `is_by_zone`.
 pub(crate) struct TargetQueue<'a> {
     rule: &'a SeparationRule,
     hi: &'a [u64],
     /// The index of each member's queue.
     queue: Vec<u32>,
     queues: Vec<BTreeSet<(Reverse<i128>, u32)>>,
+    is_by_zone: bool,
     deficit: Vec<i128>,
     /// The largest gap, over all target members, between a member's free bytes and the bytes that
     /// it should still receive.
@@ -89,15 +103,18 @@ impl<'a> TargetQueue<'a> {
         hi: &'a [u64],
     ) -> Self {
         let members = draft.layout.members();
-        let mut queues: BTreeMap<u32, u32> = BTreeMap::new();
-        for member in members.iter().filter(|_| rule.separates_zones()) {
-            let next = to_u32(queues.len());
-            queues.entry(member.zone).or_insert(next);
+        let zones = BTreeSet::from_iter(members.iter().map(|member| member.zone));
+        let is_by_zone = rule.separates_zones() && zones.len() <= MAX_ZONES;
+
+        let mut numbers: BTreeMap<(u32, u32), u32> = BTreeMap::new();
+        let mut queue = Vec::new();
+        for (member, cell) in members.iter().zip(draft.layout.cells()) {
+            let zone = if is_by_zone { member.zone } else { 0 };
+            let next = to_u32(numbers.len());
+            queue.push(*numbers.entry((zone, cell)).or_insert(next));
         }
-        let is_by_zone = rule.separates_zones() && queues.len() <= MAX_ZONES;
-        let queue_for = |zone: u32| if is_by_zone { queues[&zone] } else { 0 };
-        let queue: Vec<u32> = members.iter().map(|member| queue_for(member.zone)).collect();
-        let mut sets = vec![BTreeSet::new(); queues.len().clamp(1, MAX_ZONES)];
+
+        let mut sets = vec![BTreeSet::new(); numbers.len()];
         let mut slack = 0;
         for ((index, member), deficit) in (0..).zip(members).zip(deficit) {
             if let Some(deficit) = deficit.filter(|_| member.move_role == MoveRole::Balanced) {
@@ -107,7 +124,7 @@ impl<'a> TargetQueue<'a> {
             }
         }
         let deficit = deficit.iter().map(|deficit| deficit.unwrap_or(0)).collect();
-        Self { rule, hi, queue, queues: sets, deficit, slack }
+        Self { rule, hi, queue, queues: sets, is_by_zone, deficit, slack }
     }
 
     /// The valid target with the largest deficit and enough space, other than the replica's current
@@ -126,8 +143,10 @@ impl<'a> TargetQueue<'a> {
         let mut best: Option<(Reverse<i128>, u32)> = None;
         for queue in &self.queues {
             let Some((_, first)) = queue.first() else { continue };
-            let is_zone = self.queues.len() > 1;
-            if is_zone
+            if !draft.layout.allows(group, *first) {
+                continue;
+            }
+            if self.is_by_zone
                 && self.rule.has_zone_conflict(draft.layout, &draft.planned, group, replica, *first)
             {
                 continue;

@@ -29,7 +29,11 @@ pub(super) fn take(sim: &TdengineSim) -> Census {
             vgroup.restored && vgroup.leader.is_some_and(|leader| working.contains(&leader));
         groups.insert(
             *id,
-            GroupCensus { accepts_writes: has_leader && working.len() * 2 > voters, replicas },
+            GroupCensus {
+                database: Some(vgroup.database.clone()),
+                accepts_writes: has_leader && working.len() * 2 > voters,
+                replicas,
+            },
         );
     }
     let mnodes = cluster.mnodes.keys().filter_map(|id| cluster.dnodes.get(id));

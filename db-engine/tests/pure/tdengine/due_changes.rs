@@ -27,6 +27,7 @@ fn voters(voters: u32) -> ClusterSpec {
 
 fn database(replicas: u32, groups: Option<u32>, keep_days: Option<u32>) -> DatabaseSpec {
     DatabaseSpec {
+        pools: Default::default(),
         replicas,
         groups,
         retention_days: keep_days,

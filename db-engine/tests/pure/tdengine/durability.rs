@@ -9,6 +9,7 @@ use super::moments::{STEADY, spec, td, topology_at};
 /// The database statements and warnings for a stack that declares `r3`. `seen` is the mode of `r3`, if that database exists.
 fn planned(wanted: Option<Durability>, seen: Option<Durability>) -> (Vec<String>, String) {
     let r3 = DatabaseSpec {
+        pools: Default::default(),
         replicas: 3,
         groups: None,
         retention_days: None,

@@ -14,7 +14,7 @@ use tsinfra_model::stack::Spread;
 use tsinfra_model::stack::quantity::Quantity;
 
 use super::constraints::selected_zone;
-use super::layout::{PlacedMember, PoolLayout, domain};
+use super::layout::{PlacedMember, SpreadLayout, domain};
 
 /// The maximum number of members of one pool that one plan moves. The search costs this factor, and
 /// the next plan continues.
@@ -69,7 +69,7 @@ impl<'a> Crowding<'a> {
         if !may_be_crowded(observed, cluster, set, manifest) {
             return None;
         }
-        let layout = PoolLayout::new(observed, cluster, set, manifest);
+        let layout = SpreadLayout::new(observed, cluster, set, manifest);
         let nodes = layout
             .members
             .iter()
@@ -124,7 +124,7 @@ fn is_gain(level: Spread, from: usize, to: usize) -> bool {
 /// Returns the pods to restart. Each move takes a member from the fullest domain that can give one,
 /// so no move is wasted.
 fn moves(
-    mut layout: PoolLayout<'_>,
+    mut layout: SpreadLayout<'_>,
     level: Spread,
     leader: Option<&str>,
     is_forced: bool,
@@ -151,7 +151,7 @@ fn moves(
 }
 
 /// Moves a member to an emptier domain if one can take it.
-fn try_move(layout: &mut PoolLayout<'_>, index: usize, level: Spread, is_forced: bool) -> bool {
+fn try_move(layout: &mut SpreadLayout<'_>, index: usize, level: Spread, is_forced: bool) -> bool {
     let Some(from) = layout.members[index].node else { return false };
     let crowd = layout.count(from, level);
     if crowd < 2 {

@@ -11,7 +11,7 @@ use tsinfra_model::k8s::views::{PodView, StatefulSetView};
 use tsinfra_model::observed::Observed;
 use tsinfra_model::stack::Spread;
 
-use super::layout::{PoolLayout, domain, required_rules};
+use super::layout::{SpreadLayout, domain, required_rules};
 use crate::desired::model::PoolInput;
 
 /// The `whenUnsatisfiable` value that lets pods share a node.
@@ -114,7 +114,7 @@ struct ZonePolicy {
 
 fn zone_policy(input: PoolInput<'_>, manifest: &Value) -> ZonePolicy {
     let PoolInput { observed, cluster, set, .. } = input;
-    let layout = PoolLayout::new(observed, &cluster.name, set, manifest);
+    let layout = SpreadLayout::new(observed, &cluster.name, set, manifest);
     let live = live_template(observed, set).filter(|_| is_applied(observed, set, Spread::Zone));
     let was_required = live.is_none_or(|live| {
         let rules = required_rules(live, manifest["spec"].get("selector"));
@@ -152,7 +152,7 @@ pub struct ZoneShares<'a> {
 }
 
 impl<'a> ZoneShares<'a> {
-    pub fn new(layout: &PoolLayout<'a>) -> Self {
+    pub fn new(layout: &SpreadLayout<'a>) -> Self {
         let (mut nodes, mut tied, mut members) = (BTreeMap::new(), BTreeMap::new(), 0);
         for zone in layout.eligible_nodes().filter_map(|node| domain(node, Spread::Zone)) {
             *nodes.entry(zone).or_default() += 1;

@@ -92,7 +92,7 @@ impl PlacedMember<'_> {
 
 /// A pool's members under the scheduling rules of one pod template.
 #[derive(Clone)]
-pub struct PoolLayout<'a> {
+pub struct SpreadLayout<'a> {
     observed: &'a Observed,
     pub template: PodView<'a>,
     pub rules: Vec<SpreadRule>,
@@ -107,13 +107,13 @@ pub struct PoolLayout<'a> {
     fewest: [OnceCell<usize>; 2],
 }
 
-/// Describes the result of [`PoolLayout::stranded_member`], as a sentence.
+/// Describes the result of [`SpreadLayout::stranded_member`], as a sentence.
 pub fn describe_stranded(member: &PlacedMember<'_>) -> String {
     let name = &member.key.name;
     format!("{name} is Pending, because other members use every node that can mount its volume.")
 }
 
-impl<'a> PoolLayout<'a> {
+impl<'a> SpreadLayout<'a> {
     /// Combines the desired StatefulSet `manifest` with the observed pods, volumes and nodes.
     pub fn new(
         observed: &'a Observed,

@@ -65,6 +65,7 @@ fn is_needed(stack: &Stack, repair: Repair, resource: &str, verb: &str) -> bool 
             !matches!(phase, Some(KindPhase::Automation | KindPhase::Environment))
         }
         Repair::RestartStuck => identifies || restarts,
+        Repair::PlaceDatabases => resource == EXEC,
         Repair::SeparateReplicas => identifies || restarts || resource == EXEC,
         Repair::RenewCertificates => {
             identifies || restarts || patches(&["statefulsets", "secrets"])

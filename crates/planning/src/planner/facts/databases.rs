@@ -6,6 +6,8 @@ pub mod locations;
 pub mod restores;
 pub mod versions;
 pub mod regions;
+pub mod layout_change;
+pub mod placement_record;
 pub mod sizes;
 pub mod effects;
 pub mod copies;

@@ -2,7 +2,9 @@
 
 pub mod await_rebalance;
 pub mod move_regions;
+pub mod balance_members;
 pub mod clear_compute_pools;
+pub mod place_databases;
 pub mod separate_replicas;
 pub mod split_regions;
 pub mod raise_group_counts;

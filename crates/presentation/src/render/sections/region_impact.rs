@@ -8,7 +8,7 @@ use tsinfra_model::plan::Plan;
 use tsinfra_model::plan::region_impact::{GrowthForecast, MoveSummary, RegionImpact};
 use tsinfra_model::plan::step::Step;
 use tsinfra_model::wording::{
-    approximate_duration, capitalized, format_permille, format_thousands,
+    approximate_duration, capitalized, format_permille, format_thousands, summarize_names,
 };
 
 use crate::render::sections::leaders;
@@ -41,6 +41,8 @@ pub(crate) fn format_impact(plan: &Plan, impact: &RegionImpact, is_full: bool) -
     let change: Vec<String> = added.into_iter().chain(removed).collect();
     let change = if !change.is_empty() {
         change.join("; ")
+    } else if !impact.placed_databases.is_empty() {
+        "some replicas are outside the `pools` of their database".to_owned()
     } else if impact.separates {
         "some replicas share a node or a zone".to_owned()
     } else {
@@ -153,8 +155,8 @@ fn partition_start(forecast: &GrowthForecast) -> String {
 
 fn write_forecast_table(text: &mut String, forecast: &GrowthForecast) {
     let heading = "Projected distribution (columns: share of all data on the new members, fullest \
-                   member as a percentage of the average, emptiest member as a percentage of the \
-                   average):";
+                   member as a percentage of its fair share, emptiest member as a percentage of its \
+                   fair share):";
     write_indented(text, heading);
     for after in &forecast.points {
         let when = match after.partitions {
@@ -182,6 +184,10 @@ fn write_moves(text: &mut String, plan: &Plan, impact: &RegionImpact, moving: &M
         // The members are empty, or their data is lost. The steps show which.
         (true, _) if is_scale_in => "No data will move.".to_owned(),
         (false, _) if is_scale_in => format!("{moved} will move to the remaining members.{time}"),
+        (false, _) if !impact.placed_databases.is_empty() => {
+            let names = Vec::from_iter(impact.placed_databases.iter().map(String::as_str));
+            format!("{moved} will move to the `pools` of {}.{time}", summarize_names(&names))
+        }
         (false, _) if impact.separates => {
             format!("{moved} will move to other nodes or zones, as `spread` requires.{time}")
         }
@@ -272,7 +278,7 @@ fn write_move_details(
         _ => " No equivalent set of moves transfers less data.".to_owned(),
     };
     let line = format!(
-        "After the moves, the fullest member would hold {} of the average and the emptiest \
+        "After the moves, the fullest member would hold {} of its fair share and the emptiest \
          {}{}.{least}",
         format_permille(moving.fullest),
         format_permille(moving.emptiest),

@@ -77,6 +77,7 @@ pub(super) fn due(repair: Repair, situation: &Situation) -> Vec<Task> {
         Repair::RestoreObjects
         | Repair::FinishApproved
         | Repair::RenewCertificates
+        | Repair::PlaceDatabases
         | Repair::SeparateReplicas => {}
         Repair::RestartStuck => work.extend(
             failed(MemberFault::Stuck, STUCK_SECONDS).map(|member| Work::Restart(member.name)),

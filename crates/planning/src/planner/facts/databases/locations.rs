@@ -40,11 +40,26 @@ pub struct Locations {
     /// A numeric ID for each member's node and zone, by member address. Members with equal IDs
     /// share that node or zone.
     numbers: BTreeMap<String, [u32; 2]>,
+    /// Whether each member's node and zone are unknown, by member address.
+    is_unknown: BTreeMap<String, [bool; 2]>,
     /// The kinds of failure domain (node, zone) that replicas might come to share because a
     /// member's location is unknown.
     pub unknown: BTreeSet<FailureDomain>,
     /// The unscheduled pods whose future node or zone could affect how far apart replicas are.
     pub unscheduled: Vec<String>,
+}
+
+/// The number of nodes or zones in which some members run.
+pub struct DomainCount {
+    pub known: usize,
+    /// The number of members whose node or zone is unknown.
+    pub unknown: usize,
+}
+
+impl DomainCount {
+    pub fn at_most(&self) -> usize {
+        self.known + self.unknown
+    }
 }
 
 impl Locations {
@@ -86,7 +101,32 @@ impl Locations {
         let zones =
             if count_domains(&all, 1) > 1 { number_sites(&all, 1) } else { vec![0; all.len()] };
         let numbers = number_sites(&all, 0).into_iter().zip(zones).map(<[u32; 2]>::from);
-        Self { numbers: sites.into_keys().cloned().zip(numbers).collect(), unknown, unscheduled }
+        let is_unknown = all.iter().map(|sites| sites.map(|site| site == Site::Unknown));
+        Self {
+            is_unknown: sites.keys().copied().cloned().zip(is_unknown).collect(),
+            numbers: sites.into_keys().cloned().zip(numbers).collect(),
+            unknown,
+            unscheduled,
+        }
+    }
+
+    pub fn count_domains<'a>(
+        &self,
+        addresses: impl Iterator<Item = &'a String>,
+        domain: FailureDomain,
+    ) -> DomainCount {
+        let at = usize::from(domain == FailureDomain::Zone);
+        let (mut known, mut unknown) = (BTreeSet::new(), 0);
+
+        for address in addresses {
+            match self.numbers.get(address).zip(self.is_unknown.get(address)) {
+                Some((numbers, is_unknown)) if !is_unknown[at] => {
+                    known.insert(numbers[at]);
+                }
+                Some(_) | None => unknown += 1,
+            }
+        }
+        DomainCount { known: known.len(), unknown }
     }
 
     /// Returns numeric IDs for a member's node and zone. Members with equal IDs share that node or

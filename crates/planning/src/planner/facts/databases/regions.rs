@@ -1,5 +1,6 @@
 //! The placement of region replicas, and how joining and leaving members affect it.
 
+mod fill_limits;
 pub mod future_groups;
 pub mod forecast;
 pub mod layout;
@@ -8,6 +9,7 @@ pub mod partial;
 pub mod after_migrations;
 pub mod separation;
 pub mod shares;
+pub mod replica_limits;
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
@@ -15,7 +17,7 @@ use db_engine::cluster::ScaleOut;
 use db_engine::drivers::driver;
 use db_engine::engine::Rebalancing;
 use db_engine::engine::{TopologyMember, host};
-use db_engine::placement::evacuate::{self, EvacuationError};
+use db_engine::placement::evacuate::EvacuationError;
 use db_engine::placement::fill::{self, PlacementGoal};
 use db_engine::placement::layout::{Layout, LayoutMember, MoveRole};
 use db_engine::placement::replica_map::ReplicaMap;
@@ -59,7 +61,11 @@ pub fn clusters_needing_replica_map(
         let adds_replicas = databases.any(|(name, declared)| {
             reported.databases.get(name).is_some_and(|current| current.replicas < declared.replicas)
         });
+        let places_databases = stack.clusters.get(*name).is_some_and(|cluster| {
+            cluster.databases.values().any(|database| !database.pools.is_empty())
+        });
         adds_replicas
+            || places_databases
             || has_storage_changes(stack, operation, desired, observed, cluster)
             || separation::required_domain(stack, name).is_some()
                 && separation::movable_replicas(observed, cluster).is_some()
@@ -168,10 +174,21 @@ pub struct RegionContext<'a> {
     pub chooses_targets: bool,
 }
 
-impl RegionContext<'_> {
+impl<'a> RegionContext<'a> {
+    /// Returns the databases of some groups of `layout`.
+    pub fn database_names(
+        &self,
+        layout: &Layout,
+        groups: impl Iterator<Item = u32>,
+    ) -> BTreeSet<&'a str> {
+        let names = &self.replica_map.databases;
+        groups.map(|group| names[layout.group(group).database as usize].as_str()).collect()
+    }
+
     /// Returns the layout of the current and joining members and their replicas.
     pub fn layout(&self) -> Layout {
-        let mut layout = layout::build(self.input, self.replica_map, self.joining, self.locations);
+        let mut layout =
+            layout::build(self.input, self.cluster, self.replica_map, self.joining, self.locations);
         let compute_members = self.cluster.pools.iter().filter(|pool| !pool.role.stores_data());
         let compute_members: BTreeSet<&String> =
             compute_members.flat_map(|pool| pool.addresses()).collect();
@@ -231,6 +248,7 @@ pub fn base_impact(context: &RegionContext<'_>, departing: &BTreeSet<u32>) -> Re
         forecast: None,
         moving: None,
         separates: false,
+        placed_databases: Vec::new(),
     }
 }
 
@@ -247,7 +265,7 @@ pub fn impact(
         impact.forecast = forecast::growth_forecast(context, &layout);
         // Report reasons and sizes with the same replica sizes that rebalancing uses.
         layout = layout.with_uniform_sizes().unwrap_or(layout);
-        let wanted = balance_goal(&layout, TOLERANCE);
+        let wanted = balance_goal(&layout);
         impact.moving = fill::fill(&layout, wanted).ok().map(|found| {
             let ordered = Rounds::concurrent(&layout, &found.moves, 1);
             summarize_moves(context, &layout, wanted, &found, &ordered)
@@ -255,7 +273,7 @@ pub fn impact(
         return Ok((impact, None));
     }
     departing.iter().for_each(|member| layout.set_move_role(*member, MoveRole::Draining));
-    let (found, separation) = evacuate::evacuate_with_widest_separation(&layout, TOLERANCE)?;
+    let (found, separation) = context.evacuate(&layout)?;
     let wanted = PlacementGoal { separation, tolerance: TOLERANCE };
     let ordered = match engine.info().max_concurrent_moves.filter(|_| context.chooses_targets) {
         Some(at_once) => Rounds::concurrent(&layout, &found.moves, at_once),

@@ -105,7 +105,9 @@ fn keeps_placement(cluster: &ClusterModel<'_>) -> bool {
         pool.declared.scale_out != ScaleOut::None || pool.role == Role::Compute
     };
     cluster.engine.info().rebalancing == Rebalancing::Planned
-        && (cluster.declared.spread.is_some() || cluster.pools.iter().any(has_rule))
+        && (cluster.declared.spread.is_some()
+            || cluster.has_database_pools()
+            || cluster.pools.iter().any(has_rule))
 }
 
 /// Returns the clusters in which the plan changes the replica count of a database.
@@ -146,6 +148,9 @@ pub fn find(input: &PlanInput<'_>, plan: &Plan, selection: &Selection) -> Deferr
             // Fewer replicas or a shorter retention can leave less to move.
             let keeps_data = !deletes_rows && !recounted.contains(cluster.name);
             add_removals(input, cluster, &departing, keeps_data, &mut work);
+            if keeps_data {
+                add_placement(input, plan, cluster, &mut work);
+            }
         }
     }
 
@@ -222,6 +227,30 @@ fn add_removals(
     // Every remaining member gets the address of the new seed node.
     if cluster.departing_seed.is_some() {
         work.restarts += cluster.pools.iter().map(|pool| pool.members.len()).sum::<usize>();
+    }
+}
+
+/// Adds the data that must move to a new value of `pools`.
+fn add_placement(
+    input: &PlanInput<'_>,
+    plan: &Plan,
+    cluster: &ClusterModel<'_>,
+    work: &mut DeferredWork,
+) {
+    // A drain or a move of this plan can concern the same replicas, which would count twice.
+    let mut steps = plan.steps.values().filter(|step| step.database() == Some(cluster.name));
+    if !cluster.has_database_pools()
+        || steps.any(|step| step.effect.moves_data())
+        || !members_to_remove(cluster).is_empty()
+    {
+        return;
+    }
+
+    for (database, data) in cluster.misplaced_data(input.observed) {
+        if cluster.has_new_pools(database) {
+            work.moves_data = true;
+            work.bytes_moved += data.bytes.unwrap_or(0);
+        }
     }
 }
 

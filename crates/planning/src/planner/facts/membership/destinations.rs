@@ -8,7 +8,7 @@ use tsinfra_model::observed::LiveObject;
 use tsinfra_model::stack::Spread;
 
 use super::residents::{Resident, VacatedNode};
-use crate::desired::spread::layout::PoolLayout;
+use crate::desired::spread::layout::SpreadLayout;
 use crate::planner::facts::storage::free_volumes::available::{group_by_node, take_smallest};
 use crate::planner::facts::storage::free_volumes::{self, node_capacity};
 use crate::planner::input::PlanInput;
@@ -52,7 +52,7 @@ impl<'a> Destinations<'a> {
         let Resident { cluster, pool, member, is_pinned } = *resident;
         let set = pool.live.map_or(pool.manifest, |live| &live.value);
         let mut layout =
-            PoolLayout::new(self.input.observed, cluster.name, &pool.desired.stateful_set, set);
+            SpreadLayout::new(self.input.observed, cluster.name, &pool.desired.stateful_set, set);
         for (index, other) in pool.members.iter().enumerate() {
             layout.place(index, self.node_of(&other.key).filter(|_| other.key != member.key));
         }

@@ -17,7 +17,7 @@ pub fn consent_address(stack: &Stack, cluster: &str, domain: FailureDomain) -> S
     format!("{}.same-{}", stack.cluster_address(cluster), domain_name(domain))
 }
 
-fn domain_name(domain: FailureDomain) -> &'static str {
+pub fn domain_name(domain: FailureDomain) -> &'static str {
     match domain {
         FailureDomain::Host => "node",
         FailureDomain::Zone => "zone",
@@ -42,6 +42,8 @@ pub enum ColocationCause {
     /// names the pods.
     Unscheduled(String),
     NoNodes,
+    /// A database's pools have too few nodes or zones. The string describes the shortage.
+    Pools(String),
 }
 
 impl ColocationCause {
@@ -82,6 +84,10 @@ impl ColocationCause {
             Self::Unscheduled(pods) => (
                 format!("Kubernetes has not scheduled {pods} yet"),
                 "add the new members in a separate apply first",
+            ),
+            Self::Pools(shortage) => (
+                shortage.clone(),
+                "run those members on more nodes or in more zones, or add a pool to `pools`",
             ),
             Self::NoNodes => (
                 "tsinfra could not list the Kubernetes nodes to read their zones".to_owned(),

@@ -5,7 +5,8 @@ use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::wording::bytes;
 
 use crate::model::cluster::ClusterModel;
-use crate::planner::facts::databases::regions::layout::{pvc_bytes, usable_bytes};
+use crate::model::data_volume::pvc_bytes;
+use crate::planner::facts::databases::regions::layout::usable_bytes;
 use crate::planner::facts::databases::sizes::{self, ReplicaGrowth, total};
 use crate::planner::facts::membership::members::pool_bytes;
 use crate::planner::findings::Findings;

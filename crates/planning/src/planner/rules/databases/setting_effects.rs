@@ -79,6 +79,17 @@ fn find_problem(pool: &PoolModel<'_>, name: &str, value: &str) -> Option<Setting
     if let Some(problem) = engine.check_setting_effect(name, value) {
         return Some(problem);
     }
+
+    let edition = pool.topology.map(|topology| topology.edition.as_str());
+    if let Some(feature) = engine.enterprise_feature(name, edition) {
+        let reason = format!(
+            "`{name}` configures {feature}, which the open-source edition of {} lacks",
+            pool.cluster.engine.title()
+        );
+        let help = "remove the setting, or use an image of the enterprise edition";
+        return Some(SettingProblem::Doubtful(Unsupported::new(reason, help)));
+    }
+
     let info = engine.info();
     // A database that takes all settings as statements rejects an unknown name itself.
     let is_known = info.has_only_global_settings

@@ -3,7 +3,7 @@
 use tsinfra_model::plan::fix::StackChange;
 use tsinfra_model::plan::remedy::MemberFix;
 
-use crate::desired::spread::layout::PoolLayout;
+use crate::desired::spread::layout::SpreadLayout;
 use crate::desired::spread::layout::describe_stranded;
 use crate::model::volume::VolumeData;
 use crate::planner::facts::membership::departures::ShrinkingPool;
@@ -153,7 +153,7 @@ fn stranded_help(
 ) -> Option<String> {
     let set = &input.model.pool(&shrinking.pool.stateful_set)?.stateful_set;
     let layout =
-        PoolLayout::new(input.observed, shrinking.cluster.name, set, &shrinking.live?.value);
+        SpreadLayout::new(input.observed, shrinking.cluster.name, set, &shrinking.live?.value);
     Some(format!(
         "{} Add such a node, or {keep_members} and apply, which lets members share a node. \
          Then scale in again",

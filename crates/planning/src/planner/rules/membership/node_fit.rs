@@ -7,7 +7,7 @@ use tsinfra_model::plan::fix::{Fix, KubectlCall};
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::stack::Spread;
 
-use crate::desired::spread::layout::{PlacedMember, PoolLayout, SpreadRule};
+use crate::desired::spread::layout::{PlacedMember, SpreadLayout, SpreadRule};
 use crate::model::pool::PoolModel;
 use crate::planner::facts::membership::members::has_old_template;
 use crate::planner::facts::storage::free_volumes::is_without_volume;
@@ -19,7 +19,7 @@ use crate::planner::input::PlanInput;
 pub fn refuse_restart(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
     let mut found = Findings::default();
     let set = &pool.stateful_set;
-    let mut layout = PoolLayout::new(input.observed, &pool.cluster.name, set, pool.manifest);
+    let mut layout = SpreadLayout::new(input.observed, &pool.cluster.name, set, pool.manifest);
     if layout.nodes().next().is_none() {
         return found;
     }
@@ -57,7 +57,7 @@ pub fn refuse_restart(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
 /// Returns why no node fits a member, and the fix. Describes the node that comes closest.
 fn explain(
     input: &PlanInput<'_>,
-    layout: &PoolLayout<'_>,
+    layout: &SpreadLayout<'_>,
     member: &PlacedMember<'_>,
 ) -> (String, String) {
     let zone = member.volumes.iter().find_map(|volume| zone_of_volume(volume));

@@ -76,10 +76,10 @@ pub fn refuse_no_target(regions: &RegionContext<'_>, failure: &EvacuationError) 
     let (held, engine) = (regions.replica_map, regions.cluster.declared.engine);
     let id = |group: u32| held.groups.get(group as usize).copied().unwrap_or(-1);
     let saturate = |bytes: u128| u64::try_from(bytes).unwrap_or(u64::MAX);
-    let (reason, help) = match failure {
+    let (mut reason, mut help) = match failure {
         EvacuationError::NoValidTarget { group, from, conflicts } if conflicts.closed == 0 => (
             format!(
-                "cannot move {} {} off {}, because every remaining member already holds a replica \
+                "cannot move {} {} off {}, because every eligible member already holds a replica \
                  of it",
                 driver(engine).info().terms.id_prefix,
                 id(*group),
@@ -121,6 +121,16 @@ pub fn refuse_no_target(regions: &RegionContext<'_>, failure: &EvacuationError) 
             NO_SPACE_FIX,
         ),
     };
+
+    if let EvacuationError::NoValidTarget { group, conflicts, .. }
+    | EvacuationError::TargetsFull { group, conflicts, .. } = failure
+        && conflicts.restricted > 0
+    {
+        let database = &held.databases[held.layout.group(*group).database as usize];
+        let pools = regions.cluster.describe_pools(database);
+        reason += &format!(". Only {pools} can hold database `{database}`");
+        help = "keep or add members with free space there, or add a pool to the database's `pools`";
+    }
     found.block(&regions.cluster.address, Rule::ScaleIn, reason, help);
     found
 }

@@ -12,7 +12,7 @@ use tsinfra_model::wording::{count, summarize_names};
 
 use crate::desired::spread::constraints::{ZoneShares, is_applied, selected_zone};
 use crate::desired::spread::layout::describe_stranded;
-use crate::desired::spread::layout::{PoolLayout, domain};
+use crate::desired::spread::layout::{SpreadLayout, domain};
 use crate::desired::spread::report;
 use crate::model::pool::PoolModel;
 use crate::planner::findings::{Findings, RefusalDraft};
@@ -24,7 +24,7 @@ pub fn check(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
     let mut found = check_old_node_spread(input, pool);
     let Some(spread) = pool.cluster.spread else { return found };
     let (set, key) = (&pool.stateful_set, format!("`spread = \"{}\"`", spread.as_str()));
-    let layout = PoolLayout::new(input.observed, &pool.cluster.name, set, pool.manifest);
+    let layout = SpreadLayout::new(input.observed, &pool.cluster.name, set, pool.manifest);
     let is_added = pool.live.is_some() && !is_applied(input.observed, set, spread);
     let mut later = layout.members.iter().skip(usize::try_from(pool.live_replicas()).unwrap_or(0));
     let grows = later.any(|member| member.is_new());
@@ -91,7 +91,7 @@ fn check_old_node_spread(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Finding
     if !is_lifted {
         return found;
     }
-    let layout = PoolLayout::new(input.observed, &pool.cluster.name, set, pool.manifest);
+    let layout = SpreadLayout::new(input.observed, &pool.cluster.name, set, pool.manifest);
     let existing = layout.members.iter().filter(|member| !member.is_new()).count();
     let nodes = u32::try_from(existing).unwrap_or(u32::MAX);
     let grows = nodes < pool.replicas() && pool.live_replicas() < i64::from(pool.replicas());
@@ -117,7 +117,7 @@ fn stranded_note(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Option<String> 
         return None;
     }
     let current =
-        PoolLayout::new(input.observed, &pool.cluster.name, &pool.stateful_set, &live.value);
+        SpreadLayout::new(input.observed, &pool.cluster.name, &pool.stateful_set, &live.value);
     let member = current.stranded_member()?;
     Some(format!(
         "{} This plan lets the members of {} share a node, which restarts them. To avoid the \
@@ -146,7 +146,7 @@ pub fn warn_crowded(input: &PlanInput<'_>) -> Findings {
     found
 }
 
-fn too_few_nodes(layout: &PoolLayout<'_>) -> Option<RefusalDraft> {
+fn too_few_nodes(layout: &SpreadLayout<'_>) -> Option<RefusalDraft> {
     let in_use = layout.members.iter().filter_map(|member| member.node);
     let in_use = in_use.filter(|node| layout.mismatch(node).is_none_or(|why| why.is_temporary()));
     let nodes = layout.open_nodes().iter().copied().chain(in_use);
@@ -179,7 +179,7 @@ fn too_few_nodes(layout: &PoolLayout<'_>) -> Option<RefusalDraft> {
 const MIGRATE: &str = "volumes cannot move. Migrate to a new pool in the same apply that sets \
                        `spread`, or remove `spread`";
 
-fn too_few_zones(input: &PlanInput<'_>, layout: &PoolLayout<'_>) -> Option<RefusalDraft> {
+fn too_few_zones(input: &PlanInput<'_>, layout: &SpreadLayout<'_>) -> Option<RefusalDraft> {
     let zones: Vec<&str> = ZoneShares::new(layout).nodes.into_keys().collect();
     let needs_one = layout.members.len() == 1 || selected_zone(layout.template).is_some();
     let found = match zones.as_slice() {
@@ -199,7 +199,7 @@ fn too_few_zones(input: &PlanInput<'_>, layout: &PoolLayout<'_>) -> Option<Refus
     ))
 }
 
-fn uneven_volumes(input: &PlanInput<'_>, layout: &PoolLayout<'_>) -> Option<RefusalDraft> {
+fn uneven_volumes(input: &PlanInput<'_>, layout: &SpreadLayout<'_>) -> Option<RefusalDraft> {
     let zones = ZoneShares::new(layout);
     if zones.can_be_even() || zones.nodes.is_empty() {
         return None;
@@ -232,7 +232,7 @@ fn uneven_volumes(input: &PlanInput<'_>, layout: &PoolLayout<'_>) -> Option<Refu
 
 /// Refuses new members while a zone that needs one of them is down. The scheduler would create
 /// their volumes in other zones.
-fn unavailable_zone(layout: &PoolLayout<'_>) -> Option<RefusalDraft> {
+fn unavailable_zone(layout: &SpreadLayout<'_>) -> Option<RefusalDraft> {
     let zones = ZoneShares::new(layout);
     let open = layout.open_nodes().iter().filter_map(|node| domain(node, Spread::Zone));
     let open: BTreeSet<&str> = open.collect();

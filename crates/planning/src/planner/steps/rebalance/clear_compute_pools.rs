@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 
 use db_engine::engine::Rebalancing;
 use db_engine::engine::host;
-use db_engine::placement::evacuate::evacuate_with_widest_separation;
 use db_engine::placement::fill::PlacementGoal;
 
 use crate::model::pool::PoolModel;
@@ -35,7 +34,7 @@ pub fn plan_moves(
     if holding.is_empty() || cluster.engine.info().rebalancing == Rebalancing::Automatic {
         return None;
     }
-    let Ok((outcome, separation)) = evacuate_with_widest_separation(&layout, TOLERANCE) else {
+    let Ok((outcome, separation)) = regions.evacuate(&layout) else {
         plan.findings.note_for(
             pools.iter().map(|pool| &pool.stateful_set),
             format!(

@@ -1,90 +1,75 @@
-//! Rebalances region groups onto members with less than their share, if the pool's `scale_out`
-//! requests it. tsinfra chooses the targets. Moves run after all other steps, with the concurrency
-//! of `EngineInfo::max_concurrent_moves`.
+//! Turns the replica moves that tsinfra has chosen into steps. Moves run after all other steps, with
+//! the concurrency of `EngineInfo::max_concurrent_moves`.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use db_engine::cluster::ScaleOut;
 use db_engine::engine::{GroupMove, Topology, host};
-use db_engine::placement::fill::{PlacementOutcome, fill};
+use db_engine::placement::fill::PlacementOutcome;
 use db_engine::placement::layout::{Layout, MoveRole};
 use db_engine::placement::rounds::space_dependencies;
 use db_engine::placement::separation::Separation;
-use db_engine::placement::separation_loss::{FailureDomain, SeparationLoss};
+use db_engine::placement::separation_loss::FailureDomain;
 use tsinfra_model::diagnosis::replica::stuck_followers;
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::plan::effect::MovedData;
 use tsinfra_model::plan::region_impact::{MoveSummary, RegionMove};
 use tsinfra_model::plan::step::{Expect, Step, StepId, StepName, Until};
-use tsinfra_model::wording::bytes as size;
+use tsinfra_model::wording::{bytes as size, summarize_names};
 
 use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
+use crate::model::replication::unrepaired;
 use crate::planner::draft::PlanDraft;
-use crate::planner::facts::databases::regions::shares::{self, PlannedMoves};
-use crate::planner::facts::databases::regions::{RegionContext, TOLERANCE, future_groups, moves};
+use crate::planner::facts::databases::regions::replica_limits::{
+    OverLimit, drop_moves_over_limit, over_limit,
+};
+use crate::planner::facts::databases::regions::shares::PlannedMoves;
+use crate::planner::facts::databases::regions::{RegionContext, moves};
 use crate::planner::facts::databases::versions;
 use crate::planner::facts::membership::durations::move_seconds;
 use crate::planner::facts::membership::members;
+use crate::planner::input::PlanInput;
 use crate::planner::rules::databases::colocation::{Colocation, ColocationCause, consent_address};
+use crate::planner::rules::databases::fill_levels;
 use crate::planner::steps::databases::change_database;
 use crate::planner::steps::waits;
 
-/// Rebalancing that would move less than this is skipped. Each move pauses the writes to its region
-/// for several seconds, and a flush or a compaction can change a region's size by about this much.
-const IMBALANCE_MIN_BYTES: u64 = 64 << 20;
+/// Why a plan must not make the moves that the stack requires, as sentences.
+#[derive(Debug, thiserror::Error)]
+pub enum MoveDelay {
+    #[error("tsinfra cannot move the replicas: {reason}.")]
+    Unsupported { reason: String },
+    #[error(
+        "A move could lose rows, because {members} stopped uncleanly. Run `tsinfra repair STACK` \
+         first."
+    )]
+    UncleanStop { members: String },
+    /// A restarted pod may run on a different node, which would make the moves useless or harmful.
+    #[error("The replicas move in a later plan, after the cluster's other changes.")]
+    OtherChanges,
+}
 
-/// Plans replica moves that rebalance a pool if it gains members or is far out of balance, as after
-/// an interrupted apply. If the moves cannot run now, adds a note with the reason.
-pub fn plan_moves(
-    plan: &mut PlanDraft,
-    regions: &RegionContext<'_>,
-    departing: &BTreeSet<u32>,
-) -> Option<PlannedMoves> {
-    let cluster = regions.cluster;
-    let joining = regions.joining;
-    let topology = cluster.topology?;
-    let filled = shares::members_of(cluster.declared, cluster, |choice| choice != ScaleOut::None);
-    let engine = cluster.engine;
-    let can_move = engine
-        .check_scale_out(ScaleOut::Migrate, &cluster.declared.settings, Some(topology))
-        .is_ok();
-    if filled.is_empty() || !can_move || plan.replaces.is_some() {
-        return None;
+impl MoveDelay {
+    pub fn find(
+        input: &PlanInput<'_>,
+        plan: &PlanDraft,
+        cluster: &ClusterModel<'_>,
+    ) -> Option<Self> {
+        let (settings, topology) = (&cluster.declared.settings, cluster.topology);
+        if let Err(why) = cluster.engine.check_scale_out(ScaleOut::Migrate, settings, topology) {
+            return Some(Self::Unsupported { reason: why.reason });
+        }
+
+        let damaged = unrepaired(input.observed, &cluster.database);
+        if !damaged.is_empty() {
+            let members = summarize_names(&Vec::from_iter(damaged.iter().map(String::as_str)));
+            return Some(Self::UncleanStop { members });
+        }
+
+        (!last_cluster_steps(plan, cluster).is_empty()).then_some(Self::OtherChanges)
     }
-    let mut layout = shares::rebalance_layout(regions, &filled);
-    let gains_members = joining.iter().any(|(address, _)| filled.contains(address));
-    if !gains_members && (!departing.is_empty() || !shares::has_underfilled_member(&layout)) {
-        return None;
-    }
-    let has_empty_member = !shares::empty_members(&layout, regions).is_empty();
-    let mut pinned = BTreeSet::from_iter(shares::moved_groups(regions));
-    pinned.extend(future_groups::history(regions));
-    if !pinned.is_empty() {
-        layout.pin(&Vec::from_iter(pinned.iter().copied()));
-    }
-    let wanted = shares::balance_goal(&layout, TOLERANCE);
-    let mut outcome = fill(&layout, wanted).ok()?;
-    // If sizes are known, moving an empty group (IoTDB's schema regions) does not improve the
-    // balance.
-    outcome.moves.retain(|replica_move| !regions.replica_map.has_sizes || replica_move.bytes > 0);
-    outcome.moves.retain(|replica_move| !pinned.contains(&replica_move.group));
-    // A new member needs regions of any size, because the regions determine where new rows go.
-    let bytes: u64 = outcome.moves.iter().map(|replica_move| replica_move.bytes).sum();
-    if regions.replica_map.has_sizes
-        && bytes < IMBALANCE_MIN_BYTES
-        && !gains_members
-        && !has_empty_member
-    {
-        return None;
-    }
-    let colocations = SeparationLoss::from_moves(&layout, &outcome.moves);
-    let mut planned = PlannedMoves { layout, goal: wanted, outcome };
-    // Balance is no reason to give up separation, with or without consent.
-    planned.drop_groups(&colocations);
-    let note_prefix = "Data cannot be rebalanced yet";
-    runnable_moves(plan, regions, departing, planned, note_prefix)
 }
 
 /// Returns the replica moves that the database can run now, and adds waits for starting members. If
@@ -103,9 +88,16 @@ pub fn runnable_moves(
         .outcome
         .moves
         .retain(|replica_move| is_group_stable(topology, regions, replica_move.group));
+
+    // A large volume can have room for more replicas than its member accepts.
+    if let Some(limit) = drop_moves_over_limit(regions, &mut planned) {
+        let text = format!("some replicas do not move, because {limit}.");
+        plan.findings.warn_for(cluster.sets(), text);
+    }
     if planned.outcome.moves.is_empty() {
         return None;
     }
+
     // A move from an interrupted apply will finish, and the layout already includes it.
     let mut expected = topology.clone();
     expected.busy.retain(|change| !cluster.engine.is_group_move(change));
@@ -169,11 +161,8 @@ pub enum MoveBlocker {
     MemberDown { pod: String, status: String },
     #[error("the replica count of database `{database}` must change first")]
     ReplicaCount { database: String },
-    #[error(
-        "{pod} would hold {count} replicas, which exceeds its limit of {limit}. Raise the limit, \
-         or plan again after all members have joined"
-    )]
-    OverLimit { pod: String, count: u64, limit: u64 },
+    #[error(transparent)]
+    OverLimit(OverLimit),
 }
 
 pub fn move_blocker(
@@ -199,21 +188,7 @@ pub fn move_blocker(
     if let Some(database) = change_database::with_new_replica_count(plan, name, topology) {
         return Some(MoveBlocker::ReplicaCount { database: database.clone() });
     }
-    // Assume that a new member has the lowest limit of the others, until it joins and reports its
-    // own.
-    let limit = |address: &String| topology.members.get(address)?.regions_max;
-    let default_limit =
-        replica_map.members.iter().filter_map(limit).filter(|limit| *limit > 0).min();
-    let mut counts: BTreeMap<u32, u64> = BTreeMap::new();
-    let move_targets = outcome.moves.iter().map(|replica_move| replica_move.to);
-    let targets: BTreeSet<u32> = move_targets.clone().collect();
-    let existing = layout.all_holders().iter().copied().filter(|index| targets.contains(index));
-    move_targets.chain(existing).for_each(|index| *counts.entry(index).or_default() += 1);
-    counts.into_iter().find_map(|(index, count)| {
-        let address = regions.address(index)?;
-        let limit = limit(address).or(default_limit).filter(|limit| count > *limit)?;
-        Some(MoveBlocker::OverLimit { pod: host(address).to_owned(), count, limit })
-    })
+    over_limit(regions, layout, &outcome.moves).map(MoveBlocker::OverLimit)
 }
 
 /// Adds a step for each replica move, in scheduled order, and returns the last steps. A group's
@@ -227,6 +202,8 @@ pub fn steps(
     after: BTreeSet<StepId>,
 ) -> BTreeSet<StepId> {
     let RegionContext { input, cluster, .. } = *regions;
+    plan.findings.merge(fill_levels::warn(regions, planned));
+
     let (layout, all) = (&planned.layout, &planned.outcome.moves);
     let mut queues = MoveQueues::new(after, cluster.engine.info().max_concurrent_moves);
     let needs_space = space_dependencies(layout, all, |index| moving.moves[index].round);

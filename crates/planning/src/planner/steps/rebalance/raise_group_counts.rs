@@ -37,13 +37,11 @@ pub fn steps(
     let filled = members_of(cluster.declared, cluster, |choice| choice == ScaleOut::Split);
     let mut empty = empty_members(&layout, context);
     empty.retain(|member| context.address(*member).is_some_and(|address| filled.contains(address)));
-    let staying = layout.members().iter().filter(|member| member.move_role != MoveRole::Draining);
-    let (members, empty) = (staying.count() as u64, empty.len() as u64);
-    let split = GroupSplit { context, pool, version, layout, members, empty };
+    let split = GroupSplit { context, pool, version, layout, empty };
     for groups in future.iter_mut().filter(|_| has_mode(ScaleOut::Migrate).is_none()) {
         groups.keeps_history = split.change(version, groups, groups.limit).is_some();
     }
-    if empty == 0
+    if split.empty.is_empty()
         || !departing.is_empty()
         || plan.replaces.is_some()
         || topology.busy_reason().is_some()
@@ -86,10 +84,8 @@ struct GroupSplit<'a> {
     /// The release that runs after the plan's restarts.
     version: &'a str,
     layout: Layout,
-    /// The number of storage members that stay in the cluster.
-    members: u64,
-    /// How many of those members have no data yet.
-    empty: u64,
+    /// The members that have no data yet, in the pools that set `split`.
+    empty: Vec<u32>,
 }
 
 impl GroupSplit<'_> {
@@ -105,7 +101,20 @@ impl GroupSplit<'_> {
     /// Returns the number of groups with which the empty members get their share of a database's
     /// writes.
     fn needed_count(&self, groups: &FutureGroups) -> Option<u64> {
-        groups.table.needed_count(self.members, self.empty)
+        let is_staying = |member: &u32| self.layout.member(*member).move_role != MoveRole::Draining;
+        let staying = self.layout.member_indexes().filter(is_staying);
+        let members = staying.filter(|member| self.may_use(groups, *member)).count();
+
+        let empty = self.empty_members_for(groups);
+        (empty > 0).then(|| groups.table.needed_count(members as u64, empty as u64))?
+    }
+
+    fn empty_members_for(&self, groups: &FutureGroups) -> usize {
+        self.empty.iter().filter(|member| self.may_use(groups, **member)).count()
+    }
+
+    fn may_use(&self, groups: &FutureGroups, member: u32) -> bool {
+        self.layout.allows_database(groups.table.database, member)
     }
 
     /// Raises each limit towards the needed count, by at most `added_max` groups.
@@ -165,7 +174,11 @@ impl GroupSplit<'_> {
     /// Adds notes about the databases whose writes cannot reach the empty members.
     fn note_limits(&self, plan: &mut PlanDraft, future: &[FutureGroups]) {
         let (mut unsupported, mut sparse) = (Vec::new(), Vec::new());
-        for groups in future.iter().filter(|groups| groups.table.active_slots > 0) {
+        for groups in future {
+            if groups.table.active_slots == 0 || self.empty_members_for(groups) == 0 {
+                continue;
+            }
+
             if self.change(self.version, groups, groups.limit).is_none() {
                 unsupported.push(self.database(groups));
             } else if groups.keeps_history && self.needed_count(groups).is_none() {

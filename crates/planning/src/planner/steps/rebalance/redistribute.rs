@@ -19,8 +19,10 @@ use crate::planner::facts::databases::regions::{self, RegionContext, moves};
 use crate::planner::facts::membership::{members, retired_pools, seed};
 use crate::planner::input::PlanInput;
 use crate::planner::rules::membership::removals;
+use crate::planner::steps::rebalance::place_databases::{self, DatabasePlacement};
 use crate::planner::steps::rebalance::{
-    clear_compute_pools, move_regions, raise_group_counts, separate_replicas, split_regions,
+    balance_members, clear_compute_pools, move_regions, raise_group_counts, separate_replicas,
+    split_regions,
 };
 use crate::planner::steps::scale_in::empty_members::EmptyingError;
 use crate::planner::steps::scale_in::{check_removals, empty_members};
@@ -102,13 +104,14 @@ pub fn steps(
         if may_move() && !departing.is_empty() {
             return drain(plan, context, departing, evacuation?);
         }
-        // Separation comes before balance. A follow-up plan rebalances, and keeps the replicas
-        // apart.
-        let separates = departing.is_empty() && separate(plan, context);
-        if separates && may_move() {
-            plan.findings.follow_up(cluster.sets());
-        }
-        if may_move() && !separates {
+
+        // Pools come before separation, and both before balance. Each kind of move keeps what the
+        // earlier ones have achieved, and follows them in a later plan.
+        if departing.is_empty() && (place(plan, context) || separate(plan, context)) {
+            if may_move() {
+                plan.findings.follow_up(cluster.sets());
+            }
+        } else if may_move() {
             fill(plan, context);
         }
         check_removals::check_with_placement(plan, context, "the member has failed");
@@ -119,6 +122,40 @@ pub fn steps(
         separate_replicas::report(input, plan, cluster);
     }
     drained
+}
+
+/// Moves the replicas that are outside the `pools` of their database. Returns whether any replica
+/// moves, in this plan or in a later one.
+fn place(plan: &mut PlanDraft, context: &RegionContext<'_>) -> bool {
+    let cluster = context.cluster;
+    let moves = match place_databases::plan_moves(plan, context, &BTreeSet::new()) {
+        DatabasePlacement::Unchanged => return false,
+        DatabasePlacement::Deferred => {
+            if !context.joining.is_empty() {
+                plan.impacts.push(regions::base_impact(context, &BTreeSet::new()));
+            }
+            return true;
+        }
+        DatabasePlacement::Moves(moves) => moves,
+    };
+
+    let mut moving = summarize(context, &moves);
+    for (one, reason) in moving.moves.iter_mut().zip(place_databases::reasons(context, &moves)) {
+        one.because = reason;
+    }
+
+    let groups = moves.outcome.moves.iter().map(|one| one.group);
+    let databases = context.database_names(&moves.layout, groups);
+    let is_repair = !databases.iter().any(|database| cluster.has_new_pools(database));
+    let repair = is_repair.then_some(Repair::PlaceDatabases);
+    let impact = plan.as_repair(repair, |plan| add_moves(plan, context, &moves, moving));
+
+    let placed_databases = databases.into_iter().map(str::to_owned).collect();
+    plan.impacts.push(RegionImpact { placed_databases, ..impact });
+    if cluster.declared.spread.is_some() {
+        plan.findings.follow_up(cluster.sets());
+    }
+    true
 }
 
 /// Separates the replicas that share a node or a zone, if the stack requires that. Returns whether
@@ -183,16 +220,18 @@ fn due_moves(
     departing: &BTreeSet<u32>,
 ) -> Option<PlannedMoves> {
     clear_compute_pools::plan_moves(plan, context, departing)
-        .or_else(|| move_regions::plan_moves(plan, context, departing))
+        .or_else(|| balance_members::plan_moves(plan, context, departing))
 }
 
-/// True if only the next plan can move data to new members, because pods are unscheduled. A
+/// True if only the next plan can move data to new members, because their nodes or volumes are unknown. A
 /// forecast now would mislead.
 fn is_filled_later(context: &RegionContext<'_>) -> bool {
     let cluster = context.cluster;
     let filled = shares::members_of(cluster.declared, cluster, |choice| choice != ScaleOut::None);
     let future = context.future_groups;
-    !context.locations.unscheduled.is_empty()
+    let is_unknown = !context.locations.unscheduled.is_empty()
+        || cluster.awaits_volume_sizes(context.input.stack);
+    is_unknown
         && (future.is_empty() || future.iter().any(|groups| !groups.keeps_history))
         && context.joining.iter().any(|(address, _)| filled.contains(address))
 }
@@ -207,8 +246,9 @@ fn drain(
     let cluster = context.cluster;
     let input = context.input;
     let group_counts = raise_group_counts::steps(plan, context, departing);
-    // No other move runs during a drain. This call only adds the notes about skipped moves.
+    // No other move runs during a drain. These calls only judge and announce the later moves.
     let with_counts = RegionContext { future_groups: &group_counts, ..*context };
+    place_databases::plan_moves(plan, &with_counts, departing);
     due_moves(plan, &with_counts, departing);
     let context = RegionContext {
         chooses_targets: cluster.engine.info().rebalancing == Rebalancing::Planned,

@@ -3,16 +3,14 @@
 
 use std::collections::BTreeSet;
 
-use db_engine::cluster::ScaleOut;
 use db_engine::placement::fill::PlacementGoal;
 use db_engine::placement::separate::separate;
 use db_engine::placement::separation::Separation;
 use db_engine::placement::separation_loss::FailureDomain;
 use tsinfra_model::plan::operation::Operation;
-use tsinfra_model::wording::{count, summarize_names};
+use tsinfra_model::wording::count;
 
 use crate::model::cluster::ClusterModel;
-use crate::model::replication::unrepaired;
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::locations::Locations;
 use crate::planner::facts::databases::regions::separation::{
@@ -21,7 +19,7 @@ use crate::planner::facts::databases::regions::separation::{
 use crate::planner::facts::databases::regions::shares::PlannedMoves;
 use crate::planner::facts::databases::regions::{RegionContext, TOLERANCE, layout};
 use crate::planner::input::PlanInput;
-use crate::planner::steps::rebalance::move_regions::{last_cluster_steps, runnable_moves};
+use crate::planner::steps::rebalance::move_regions::{MoveDelay, runnable_moves};
 
 /// Plans the moves that separate co-located replicas. If the moves cannot run now, adds a note with
 /// the reason.
@@ -35,7 +33,9 @@ pub fn plan_moves(plan: &mut PlanDraft, regions: &RegionContext<'_>) -> Option<P
     }
     let layout = regions.layout();
     // Any replica may be the source of a copy, so a target needs room for the largest.
-    let layout = layout.with_uniform_sizes().unwrap_or(layout);
+    let mut layout = layout.with_uniform_sizes().unwrap_or(layout);
+    regions.limit_capacities(&mut layout);
+
     let repair = separate(&layout, domain);
     let widest = Separation::widest(&layout);
     let shared = if widest == Separation::Zones { domain } else { FailureDomain::Host };
@@ -46,8 +46,8 @@ pub fn plan_moves(plan: &mut PlanDraft, regions: &RegionContext<'_>) -> Option<P
     if repair.groups == 0 {
         return None;
     }
-    if let Some(why) = blocker(input, plan, cluster) {
-        warn(plan, cluster, repair.groups, shared, &why);
+    if let Some(delay) = MoveDelay::find(input, plan, cluster) {
+        warn(plan, cluster, repair.groups, shared, &delay.to_string());
         plan.findings.follow_up(regions.cluster.sets());
         return None;
     }
@@ -55,26 +55,6 @@ pub fn plan_moves(plan: &mut PlanDraft, regions: &RegionContext<'_>) -> Option<P
     let moves = PlannedMoves { layout, goal, outcome: repair.outcome };
     let note_prefix = "Replicas that share a node or a zone cannot be separated yet";
     runnable_moves(plan, regions, &BTreeSet::new(), moves, note_prefix)
-}
-
-/// Explains in sentences why this plan must not separate replicas.
-fn blocker(input: &PlanInput<'_>, plan: &PlanDraft, cluster: &ClusterModel<'_>) -> Option<String> {
-    let (settings, topology) = (&cluster.declared.settings, cluster.topology);
-    if let Err(why) = cluster.engine.check_scale_out(ScaleOut::Migrate, settings, topology) {
-        return Some(format!("tsinfra cannot move the replicas: {}.", why.reason));
-    }
-    let damaged = unrepaired(input.observed, &cluster.database);
-    if !damaged.is_empty() {
-        let names = summarize_names(&Vec::from_iter(damaged.iter().map(String::as_str)));
-        return Some(format!(
-            "A move could lose rows, because {names} stopped uncleanly. Run `tsinfra repair \
-             STACK` first."
-        ));
-    }
-    // A restarted pod may run on a different node, which would make the moves useless or harmful.
-    (!last_cluster_steps(plan, cluster).is_empty()).then(|| {
-        "The replicas move apart in a later plan, after the cluster's other changes.".to_owned()
-    })
 }
 
 /// Warns about replicas that `spread` would separate, in a cluster without that key. Also warns if
@@ -87,7 +67,7 @@ pub fn report(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterMode
     let Some(map) = movable_replicas(input.observed, cluster).filter(|_| !is_planned) else {
         return;
     };
-    let layout = layout::build(input, map, &[], &Locations::new(input, cluster, map));
+    let layout = layout::build(input, cluster, map, &[], &Locations::new(input, cluster, map));
     let (domain, value) = match Separation::widest(&layout) {
         Separation::Zones if required != Some(FailureDomain::Host) => (FailureDomain::Zone, "zone"),
         _ => (FailureDomain::Host, "node"),

@@ -174,6 +174,8 @@ impl<'a> MemberReplacement<'a> {
         } else if engine.rebalancing == Rebalancing::Automatic {
             "The other members rebuild the lost replicas, and the database then rebalances data \
              onto the empty member"
+        } else if failed.cluster.has_database_pools() {
+            "The other members rebuild the lost replicas"
         } else {
             "The other members rebuild and keep the lost replicas, so the empty member receives \
              only new data"

@@ -1,13 +1,15 @@
 //! Builds the input of replica placement: each member's node, zone and capacity.
 
+use std::collections::BTreeMap;
+
 use db_engine::cluster::VolumeContent;
 use db_engine::placement::layout::Layout;
 use db_engine::placement::replica_map::ReplicaMap;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::names;
-use tsinfra_model::observed::LiveObject;
-use tsinfra_model::plan::actions::expansion::bytes;
 
+use crate::model::cluster::ClusterModel;
+use crate::model::data_volume::{DataVolume, pvc_bytes};
 use crate::planner::facts::databases::locations::Locations;
 use crate::planner::input::PlanInput;
 
@@ -16,9 +18,11 @@ use crate::planner::input::PlanInput;
 /// rewrites before deleting the originals.
 const RESERVED_PER_MILLE: u64 = 100;
 
-/// Returns the layout of the current and joining members, each with its node, zone and capacity.
+/// Returns the layout of the current and joining members, each with its node, zone, weight and
+/// capacity, and with the restrictions of the databases.
 pub fn build(
     input: &PlanInput<'_>,
+    cluster: &ClusterModel<'_>,
     replica_map: &ReplicaMap,
     joining: &[(String, u64)],
     locations: &Locations,
@@ -27,6 +31,16 @@ pub fn build(
     let mut layout =
         replica_map.layout.with_new_members(u32::try_from(joining.len()).unwrap_or(u32::MAX));
     let addresses = replica_map.members.iter().chain(joining.iter().map(|(address, _)| address));
+    let addresses = Vec::from_iter(addresses);
+    cluster.restrict_databases(replica_map, &addresses, &mut layout);
+
+    // A member that the stack does not declare receives nothing, so any usual weight will do.
+    let volumes = data_volumes(input, cluster);
+    let smallest = volumes.values().map(|volume| volume.weight()).min().unwrap_or(1);
+    let weights =
+        addresses.iter().map(|address| volumes.get(address).map(|volume| volume.weight()));
+    layout.set_weights(weights.map(|weight| weight.unwrap_or(smallest)));
+
     for (index, address) in (0..).zip(addresses) {
         if let Some([node, zone]) = locations.numbers(address) {
             layout.set_location(index, node, zone);
@@ -49,6 +63,19 @@ pub fn build(
     layout
 }
 
+/// Returns the data volume of each declared storage member, by address.
+pub fn data_volumes<'a>(
+    input: &PlanInput<'_>,
+    cluster: &'a ClusterModel<'_>,
+) -> BTreeMap<&'a String, DataVolume> {
+    let mut volumes = BTreeMap::new();
+    for pool in cluster.storage_pools() {
+        let addresses = pool.members.iter().map(|member| &member.address);
+        volumes.extend(addresses.zip(DataVolume::all(input.stack, pool)));
+    }
+    volumes
+}
+
 /// Returns two counts of replicated region groups: those with all replicas on one node, and the
 /// remaining groups with all replicas in one zone. The second count is zero if the cluster has only
 /// one zone.
@@ -69,12 +96,6 @@ pub fn count_colocated(layout: &Layout) -> (u64, u64) {
         }
     }
     (on_node, in_zone)
-}
-
-/// Returns the capacity of a PVC in bytes, or its request if it is unbound.
-pub fn pvc_bytes(claim: &LiveObject) -> u64 {
-    let size = claim.as_claim().capacity();
-    size.or_else(|| claim.as_claim().request()).map_or(0, bytes)
 }
 
 /// Returns the usable bytes of a volume, or `u64::MAX` if its size is unknown.

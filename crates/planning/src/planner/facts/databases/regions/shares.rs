@@ -4,7 +4,8 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use db_engine::cluster::ScaleOut;
-use db_engine::placement::fill::{PlacementGoal, PlacementOutcome, fill};
+use db_engine::placement::ReplicaMove;
+use db_engine::placement::fill::{PlacementGoal, PlacementOutcome, fill, has_underfilled_member};
 use db_engine::placement::layout::{Layout, MoveRole, RegionKind};
 use db_engine::placement::rounds::Rounds;
 use db_engine::placement::separation::Separation;
@@ -21,10 +22,20 @@ use crate::planner::facts::databases::regions::{RegionContext, TOLERANCE};
 /// moving whole groups.
 const SPLIT_THRESHOLD: u32 = 250;
 
-/// Returns the goal that each member holds its share within `tolerance` thousandths, with replicas
-/// as far apart as the layout allows.
-pub fn balance_goal(layout: &Layout, tolerance: u32) -> PlacementGoal {
+/// The tolerance for volumes of different sizes, in thousandths. It keeps the usage of all members
+/// within 10 percentage points, however full they are.
+const UNEQUAL_TOLERANCE: u32 = 50;
+
+/// Returns the goal that each member holds its share, with replicas as far apart as the layout
+/// allows.
+pub fn balance_goal(layout: &Layout) -> PlacementGoal {
+    let tolerance = if has_unequal_weights(layout) { UNEQUAL_TOLERANCE } else { TOLERANCE };
     PlacementGoal { separation: Separation::widest(layout), tolerance }
+}
+
+fn has_unequal_weights(layout: &Layout) -> bool {
+    let staying = layout.members().iter().filter(|member| member.move_role != MoveRole::Draining);
+    BTreeSet::from_iter(staying.map(|member| member.weight)).len() > 1
 }
 
 /// A set of replica moves, and the replica layout before the moves.
@@ -59,11 +70,18 @@ impl PlannedMoves {
     /// Cancels the moves of the region groups in `closer`, whose replicas would end up on fewer
     /// nodes or zones.
     pub fn drop_groups(&mut self, closer: &SeparationLoss) {
+        self.retain_moves(|one| !closer.contains(one.group));
+    }
+
+    pub fn retain_moves(&mut self, mut keeps: impl FnMut(&ReplicaMove) -> bool) {
         let PlacementOutcome { moves, certificate } = &mut self.outcome;
-        let dropped = moves.iter().filter(|one| closer.contains(one.group));
-        certificate.moved =
-            dropped.fold(certificate.moved, |sum, transfer| sum.saturating_sub(transfer.bytes));
-        moves.retain(|one| !closer.contains(one.group));
+        moves.retain(|one| {
+            let is_kept = keeps(one);
+            if !is_kept {
+                certificate.moved = certificate.moved.saturating_sub(one.bytes);
+            }
+            is_kept
+        });
     }
 
     /// Returns the indexes of the moves, by region group. The largest group comes first, so that an
@@ -109,18 +127,12 @@ pub fn rebalance_layout(context: &RegionContext<'_>, receivers: &BTreeSet<&Strin
             layout.set_move_role(index, MoveRole::SourceOnly);
         }
     }
-    layout
-}
 
-/// True if a member that may receive replicas has fewer than the average number. If false, any
-/// imbalance comes from regions that grew unevenly, which plans do not correct.
-pub fn has_underfilled_member(layout: &Layout) -> bool {
-    let counts = layout.counts();
-    let roles = || layout.members().iter().map(|member| member.move_role);
-    let hold =
-        roles().filter(|role| matches!(role, MoveRole::Balanced | MoveRole::SourceOnly)).count();
-    let share = layout.replica_count() / hold.max(1);
-    roles().zip(counts).any(|(role, count)| role == MoveRole::Balanced && count < share)
+    // Among equal volumes, a move only ever relieves a fuller member.
+    if has_unequal_weights(&layout) {
+        context.limit_capacities(&mut layout);
+    }
+    layout
 }
 
 /// Returns the members that may receive replicas and have no replica of a data region.
@@ -154,11 +166,11 @@ pub fn groups_to_split(context: &RegionContext<'_>, receivers: &BTreeSet<&String
     let layout = rebalance_layout(context, receivers);
     let has_joining = context.joining.iter().any(|(address, _)| receivers.contains(address));
     let is_balanced = |tolerance| {
-        let outcome = fill(&layout, balance_goal(&layout, tolerance));
+        let outcome = fill(&layout, PlacementGoal { tolerance, ..balance_goal(&layout) });
         outcome.is_ok_and(|outcome| outcome.certificate.outside.is_empty())
     };
     if !has_joining && !has_underfilled_member(&layout) || is_balanced(SPLIT_THRESHOLD) {
         return Vec::new();
     }
-    split::groups_to_split(&layout, balance_goal(&layout, TOLERANCE), layout.members().len())
+    split::groups_to_split(&layout, balance_goal(&layout), layout.members().len())
 }

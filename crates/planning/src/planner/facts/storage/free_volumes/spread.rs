@@ -7,7 +7,7 @@ use tsinfra_model::diagnosis::affinity::node_of_claim;
 use tsinfra_model::k8s::scheduling;
 use tsinfra_model::stack::Spread;
 
-use crate::desired::spread::layout::{PoolLayout, domain};
+use crate::desired::spread::layout::{SpreadLayout, domain};
 use crate::desired::storage::{self, hostname};
 use crate::model::pool::PoolModel;
 use crate::planner::facts::storage::{directories, free_volumes};
@@ -86,7 +86,7 @@ pub fn limit_to_spread_key(
         return;
     }
     let layout =
-        PoolLayout::new(input.observed, &pool.cluster.name, &pool.stateful_set, pool.manifest);
+        SpreadLayout::new(input.observed, &pool.cluster.name, &pool.stateful_set, pool.manifest);
     if !layout.rules.iter().any(|rule| rule.level == Spread::Zone) {
         return;
     }

@@ -1,0 +1,125 @@
+//! The size of a member's data volume, and how much of it replicas may fill.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use db_engine::cluster::VolumeContent;
+use db_engine::engine::DiskReserve;
+use tsinfra_model::observed::LiveObject;
+use tsinfra_model::observed::usage::{STOP_PERCENT, writable_bytes};
+use tsinfra_model::plan::actions::expansion::bytes;
+use tsinfra_model::stack::{LocalVolume, Stack, TierKind};
+
+use super::cluster::ClusterModel;
+use super::member::MemberModel;
+use super::pool::PoolModel;
+
+/// The usage up to which moves fill a volume. A volume needs attention from 85%, and the difference
+/// is for the write-ahead log and for other files that are not replicas.
+pub const FILL_PERCENT: u64 = 80;
+
+#[derive(Clone, Copy, Debug)]
+pub struct DataVolume {
+    /// The size once the stack is applied.
+    pub bytes: u64,
+    /// The size to which unattended runs may expand the volume.
+    max_bytes: u64,
+    reserve: Option<DiskReserve>,
+}
+
+impl DataVolume {
+    /// Returns the volumes of a pool's declared members, by ordinal.
+    pub fn all(stack: &Stack, pool: &PoolModel<'_>) -> Vec<Self> {
+        let storage = &pool.declared.data;
+        let unbound = size_of_new_volume(stack, pool);
+        let max_size = storage.max_size.map_or(0, |size| size.bytes());
+        let reserve = pool.disk_reserve(VolumeContent::Data);
+
+        let volume = |member: &MemberModel<'_>| {
+            let bytes = bound_bytes(member).unwrap_or(unbound).max(storage.size.bytes());
+            Self { bytes, max_bytes: bytes.max(max_size), reserve }
+        };
+        pool.members.iter().map(volume).collect()
+    }
+
+    /// The member's relative share of the data: its usable space in MiB. A volume that grows
+    /// automatically counts with its final size, so that an expansion does not upset the balance.
+    pub fn weight(self) -> u64 {
+        (writable_bytes(self.max_bytes, self.reserve) >> 20).max(1)
+    }
+
+    /// The bytes of replicas at which the volume reaches [`FILL_PERCENT`].
+    pub fn fill_limit(self) -> u64 {
+        writable_bytes(self.bytes, self.reserve) / STOP_PERCENT * FILL_PERCENT
+    }
+}
+
+/// Returns the capacity of a PVC in bytes, or its request if it is unbound.
+pub fn pvc_bytes(claim: &LiveObject) -> u64 {
+    let size = claim.as_claim().capacity();
+    size.or_else(|| claim.as_claim().request()).map_or(0, bytes)
+}
+
+fn bound_bytes(member: &MemberModel<'_>) -> Option<u64> {
+    member.claim(VolumeContent::Data)?.1.as_claim().capacity().map(bytes)
+}
+
+/// A volume can be larger than its PVC requests: a local volume has its own size, and some drivers
+/// round up.
+fn size_of_new_volume(stack: &Stack, pool: &PoolModel<'_>) -> u64 {
+    let requested = pool.declared.data.size.bytes();
+    if let Some(smallest) = local_sizes(stack, pool).first() {
+        return *smallest;
+    }
+
+    let same_request = pool.members.iter().filter(|member| {
+        let claim = member.claim(VolumeContent::Data);
+        claim.and_then(|(_, claim)| claim.as_claim().request()).map(bytes) == Some(requested)
+    });
+    same_request.filter_map(bound_bytes).min().unwrap_or(requested)
+}
+
+/// The sizes of the local volumes that a PVC of the pool can bind. Empty for a CSI tier.
+fn local_sizes(stack: &Stack, pool: &PoolModel<'_>) -> BTreeSet<u64> {
+    let storage = &pool.declared.data;
+    let mut sizes = match stack.storage.get(&storage.tier).map(|tier| &tier.kind) {
+        Some(TierKind::Local(volumes)) => unbound_sizes(volumes, pool),
+        Some(TierKind::LocalOnNodes { capacity, .. }) => BTreeSet::from([capacity.bytes()]),
+        Some(TierKind::Csi { .. } | TierKind::CsiClass { .. }) | None => BTreeSet::new(),
+    };
+    sizes.retain(|size| *size >= storage.size.bytes());
+    sizes
+}
+
+/// Returns the sizes of which the tier lists more volumes than the pool's members have bound.
+fn unbound_sizes(volumes: &[LocalVolume], pool: &PoolModel<'_>) -> BTreeSet<u64> {
+    let mut counts: BTreeMap<u64, i64> = BTreeMap::new();
+    for volume in volumes {
+        *counts.entry(volume.capacity.bytes()).or_default() += 1;
+    }
+    for size in pool.members.iter().filter_map(bound_bytes) {
+        *counts.entry(size).or_default() -= 1;
+    }
+    counts.into_iter().filter(|(_, count)| *count > 0).map(|(size, _)| size).collect()
+}
+
+impl ClusterModel<'_> {
+    /// True if a storage member will bind one of several local volumes of different sizes.
+    pub fn awaits_volume_sizes(&self, stack: &Stack) -> bool {
+        self.storage_pools().any(|pool| {
+            let has_unbound = pool.members.iter().any(|member| bound_bytes(member).is_none());
+            has_unbound && local_sizes(stack, pool).len() > 1
+        })
+    }
+
+    /// True if the declared storage members have different shares of the data, or may have.
+    pub fn has_unequal_volumes(&self, stack: &Stack) -> bool {
+        let volumes = self.storage_pools().flat_map(|pool| DataVolume::all(stack, pool));
+        let weights = BTreeSet::from_iter(volumes.map(DataVolume::weight));
+        weights.len() > 1 || self.awaits_volume_sizes(stack)
+    }
+
+    /// The `--consent` address with which a user requests a rebalance.
+    pub fn rebalance_consent(&self) -> String {
+        format!("{}.rebalance", self.address)
+    }
+}

@@ -1,0 +1,181 @@
+//! The layout of each cluster before and after a plan, derived from the plan's steps.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use db_engine::cluster::VolumeContent;
+use db_engine::database_change::DatabaseCondition;
+use tsinfra_model::k8s::object::ObjectKey;
+use tsinfra_model::plan::effect::DeletedData;
+use tsinfra_model::plan::layout::{ClusterLayout, LayoutChange};
+use tsinfra_model::plan::operation::Operation;
+use tsinfra_model::plan::step::{Action, Step, Until};
+use tsinfra_model::plan::{ChangeOperation, Plan};
+
+use crate::model::data_volume::DataVolume;
+use crate::model::database_pools::known_replicas;
+use crate::model::layout::{DataByMember, LayoutSources};
+use crate::model::member::{MemberIntent, MemberModel, MemberWorkload};
+use crate::model::roster::{Roster, RosterFilter, RosterPool};
+use crate::planner::input::PlanInput;
+
+/// Returns the change of each cluster in which the plan adds, removes, expands or moves anything,
+/// by the cluster's current name.
+pub fn find(input: &PlanInput<'_>, plan: &Plan) -> BTreeMap<String, LayoutChange> {
+    let mut changes = BTreeMap::new();
+    if plan.steps.is_empty() || !plan.refusals.is_empty() {
+        return changes;
+    }
+
+    let outcome = PlanOutcome::new(plan);
+    for roster in input.model.rosters() {
+        let sources = LayoutSources::new(input.stack, input.observed, roster);
+        let before = sources.layout(|_, member| exists(member));
+
+        let steps = outcome.steps.get(roster.name).map_or(&[][..], Vec::as_slice);
+        let data = outcome.data_after(input, roster, steps, sources.data.clone());
+        let is_destroyed = *input.operation == Operation::Destroy && outcome.deletes_from(roster);
+        let mut after = LayoutSources { data, ..sources }
+            .layout(|pool, member| !is_destroyed && outcome.keeps(pool, member));
+        outcome.update_members(input, roster, &mut after);
+
+        let moves_data = steps.iter().any(|step| step.effect.moves_data());
+        if moves_data || volumes(&before).ne(volumes(&after)) {
+            changes.insert(plan.called(roster.name), LayoutChange { before, after });
+        }
+    }
+    changes
+}
+
+fn exists(member: &MemberModel<'_>) -> bool {
+    member.workload == MemberWorkload::Managed
+        || member.pod.is_some()
+        || member.listed.is_some()
+        || member.intent == MemberIntent::Wanted && member.has_intact_data()
+}
+
+fn volumes(layout: &ClusterLayout) -> impl Iterator<Item = (&String, Option<u64>)> {
+    layout.members().map(|member| (&member.name, member.capacity_bytes))
+}
+
+/// What a plan does to members and their data.
+struct PlanOutcome<'a> {
+    plan: &'a Plan,
+    /// The steps that concern each cluster's database, in their order.
+    steps: BTreeMap<&'a str, Vec<&'a Step>>,
+    departing: BTreeSet<String>,
+    expanded: BTreeSet<&'a ObjectKey>,
+    restored: BTreeSet<&'a str>,
+}
+
+impl<'a> PlanOutcome<'a> {
+    fn new(plan: &'a Plan) -> Self {
+        let (mut steps, mut expanded) = (BTreeMap::<_, Vec<_>>::new(), BTreeSet::new());
+        for step in plan.order().unwrap_or_default().into_iter().map(|id| &plan.steps[id]) {
+            if let Some(cluster) = step.database() {
+                steps.entry(cluster).or_default().push(step);
+            }
+            if matches!(step.action, Action::Expand { .. }) {
+                expanded.extend(step.action.object());
+            }
+        }
+
+        let restored = plan.restores().map(|(cluster, ..)| cluster).collect();
+        Self { plan, steps, departing: plan.departing_members(), expanded, restored }
+    }
+
+    /// True if the plan deletes a StatefulSet or a pod of a cluster. A destroy then leaves no member,
+    /// not even one whose StatefulSet is already missing.
+    fn deletes_from(&self, roster: &Roster<'_>) -> bool {
+        let sets = roster.pools().map(|pool| &pool.stateful_set);
+        let pods = roster.members(RosterFilter::All).map(|member| &member.key);
+        let mut changes = sets.chain(pods).filter_map(|key| self.plan.changes.get(key));
+        changes.any(|change| change.operation == ChangeOperation::Delete)
+    }
+
+    /// True if a member exists after the plan.
+    fn keeps(&self, pool: &RosterPool<'_>, member: &MemberModel<'_>) -> bool {
+        let change = self.plan.changes.get(&pool.stateful_set).map(|change| change.operation);
+        match (change, member.intent) {
+            (Some(ChangeOperation::Delete), _) => false,
+            (Some(_), MemberIntent::Wanted) => true,
+            (None, MemberIntent::Wanted) => exists(member),
+            (_, MemberIntent::Surplus) => {
+                // A member that never joined is removed by the scale-in alone.
+                let is_scaled_away = change.is_some() && member.listed.is_none();
+                exists(member) && !self.departing.contains(&member.address) && !is_scaled_away
+            }
+        }
+    }
+
+    /// Returns `None` if the database decides where some data goes, or how much remains.
+    fn data_after(
+        &self,
+        input: &PlanInput<'_>,
+        roster: &Roster<'_>,
+        steps: &[&Step],
+        before: Option<DataByMember>,
+    ) -> Option<DataByMember> {
+        if self.restored.contains(roster.name) {
+            return None;
+        }
+
+        let topology = input.observed.topology(roster.name);
+        let mut moved = BTreeMap::new();
+        for step in steps {
+            match &step.until {
+                Until::Database {
+                    fact: DatabaseCondition::ReplicasOn { group, members }, ..
+                } => {
+                    moved.insert(*group, Vec::from_iter(members));
+                }
+                Until::Database {
+                    fact: DatabaseCondition::DatabaseReady { database, replicas, .. },
+                    ..
+                } if topology
+                    .and_then(|topology| topology.databases.get(database))
+                    .is_some_and(|current| current.replicas != *replicas) =>
+                {
+                    return None;
+                }
+                _ if step.effect.moves_data() || step.effect.deletes == DeletedData::Rows => {
+                    return None;
+                }
+                _ => {}
+            }
+        }
+
+        match known_replicas(input.observed, roster.name) {
+            Some(map) if !moved.is_empty() => Some(DataByMember::after_moves(map, &moved)),
+            Some(_) | None => before,
+        }
+    }
+
+    /// Sets the sizes of new and expanded volumes, and forgets where re-created members ran.
+    fn update_members(
+        &self,
+        input: &PlanInput<'_>,
+        roster: &Roster<'_>,
+        after: &mut ClusterLayout,
+    ) {
+        let Some(cluster) = input.model.cluster(roster.name) else { return };
+        let mut declared = BTreeMap::new();
+        for pool in &cluster.pools {
+            for (member, volume) in pool.members.iter().zip(DataVolume::all(input.stack, pool)) {
+                declared.insert(&member.key.name, (member, volume));
+            }
+        }
+
+        let awaits_sizes = cluster.awaits_volume_sizes(input.stack);
+        for layout in after.members_mut() {
+            let Some((member, volume)) = declared.get(&layout.name) else { continue };
+            let claim = member.claim(VolumeContent::Data);
+            if claim.is_none_or(|(key, _)| self.expanded.contains(key)) {
+                let is_known = claim.is_some() || !awaits_sizes;
+                layout.capacity_bytes = is_known.then_some(volume.bytes);
+            }
+            if self.departing.contains(&member.address) {
+                (layout.node, layout.zone) = (None, None);
+            }
+        }
+    }
+}

@@ -1,0 +1,205 @@
+//! Refuses `pools` that cannot hold a database, and says what the key does not cover.
+
+use std::collections::BTreeSet;
+
+use db_engine::cluster::ScaleOut;
+use db_engine::engine::Rebalancing;
+use db_engine::placement::replica_map::ReplicaMap;
+use db_engine::placement::separation_loss::FailureDomain;
+use tsinfra_model::plan::operation::Operation;
+use tsinfra_model::plan::rule::Rule;
+use tsinfra_model::stack::Repair;
+use tsinfra_model::stack::nearest::nearest;
+use tsinfra_model::wording::{count, summarize_names};
+
+use super::colocation::{Colocation, ColocationCause, domain_name};
+use crate::model::cluster::ClusterModel;
+use crate::model::database_pools::known_replicas;
+use crate::planner::facts::databases::locations::Locations;
+use crate::planner::facts::databases::regions::separation::required_domain;
+use crate::planner::findings::Findings;
+use crate::planner::input::PlanInput;
+
+/// Judges only a new value of `pools`. A pool that has since lost a node must not block the applies
+/// that repair it.
+pub fn check(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
+    let mut found = Findings::default();
+    if *input.operation != Operation::Apply {
+        return found;
+    }
+
+    let databases = cluster.database_pools().map(|(name, _)| name.as_str());
+    let changed = Vec::from_iter(databases.filter(|name| cluster.has_new_pools(name)));
+    let adds_pool = cluster.storage_pools().any(|pool| !pool.exists());
+    if adds_pool || !changed.is_empty() {
+        note_other_databases(input, cluster, &mut found);
+    }
+    if changed.is_empty() {
+        return found;
+    }
+
+    let settings = &cluster.declared.settings;
+    if let Err(why) = cluster.engine.check_scale_out(ScaleOut::Migrate, settings, cluster.topology)
+    {
+        let reason = format!("tsinfra cannot move a database to its `pools`: {}", why.reason);
+        let help = "remove `pools`, or first make region migration possible";
+        found.block(&cluster.address, Rule::Placement, reason, help);
+        return found;
+    }
+
+    check_domains(input, cluster, &changed, &mut found);
+    warn_of_misspelling(input, cluster, &changed, &mut found);
+    note_new_groups(input, cluster, &changed, &mut found);
+    found
+}
+
+/// The table of a misspelled database creates that database, and leaves the intended one in place.
+fn warn_of_misspelling(
+    input: &PlanInput<'_>,
+    cluster: &ClusterModel<'_>,
+    databases: &[&str],
+    found: &mut Findings,
+) {
+    let Some(map) = known_replicas(input.observed, cluster.name) else { return };
+    let undeclared = map.databases.iter().map(String::as_str);
+    let undeclared = undeclared.filter(|name| !cluster.declared.databases.contains_key(*name));
+
+    for name in databases {
+        let exists = cluster.topology.is_some_and(|seen| seen.databases.contains_key(*name))
+            || map.databases.iter().any(|other| other == name);
+        if let Some(similar) = nearest(name, undeclared.clone()).filter(|_| !exists) {
+            let text = format!(
+                "database `{name}` does not exist, so this plan creates it. To move the existing \
+                 database `{similar}` instead, correct the name."
+            );
+            found.warn_for(cluster.sets(), text);
+        }
+    }
+}
+
+/// Refuses pools that keep a database's replicas closer together than the whole cluster could.
+fn check_domains(
+    input: &PlanInput<'_>,
+    cluster: &ClusterModel<'_>,
+    databases: &[&str],
+    found: &mut Findings,
+) {
+    let Ok(empty) = ReplicaMap::new(Vec::new(), Vec::new()) else { return };
+    let map = known_replicas(input.observed, cluster.name).unwrap_or(&empty);
+    let locations = Locations::new(input, cluster, map);
+    let required = required_domain(input.stack, cluster.name);
+
+    for database in databases {
+        let replicas =
+            cluster.declared.replicas_of(&cluster.declared.databases[*database]) as usize;
+
+        for domain in FailureDomain::ALL {
+            let everywhere = cluster.storage_pools().flat_map(|pool| pool.addresses());
+            let allowed = cluster.pools_for(database).flat_map(|pool| pool.addresses());
+            let possible = locations.count_domains(everywhere, domain).known.min(replicas);
+            let available = locations.count_domains(allowed, domain).at_most();
+            if available >= possible {
+                continue;
+            }
+
+            let shortage = format!(
+                "database `{database}` has {replicas} replicas, but the members of {} are in only {}",
+                cluster.describe_pools(database),
+                count(available, domain_name(domain)),
+            );
+            if required.is_some_and(|required| required >= domain) {
+                let reason = format!("{shortage}, which `spread` forbids");
+                let help = format!(
+                    "run the members in at least {}, or add a pool to `pools`",
+                    count(possible, domain_name(domain))
+                );
+                found.block(&cluster.address, Rule::Placement, reason, help);
+            } else {
+                let cause = ColocationCause::Pools(shortage);
+                let risk = Colocation::with_unknown_count(cluster, [domain].into_iter(), cause);
+                found.merge(risk.require_consent(input));
+            }
+        }
+    }
+}
+
+/// Says how long the new groups of a database can be misplaced, if the engine creates groups as
+/// data arrives.
+fn note_new_groups(
+    input: &PlanInput<'_>,
+    cluster: &ClusterModel<'_>,
+    databases: &[&str],
+    found: &mut Findings,
+) {
+    let info = cluster.engine.info();
+    if info.database_keys.groups.is_some() {
+        return;
+    }
+
+    let repair = Repair::PlaceDatabases;
+    let unattended = input.stack.unattended.as_ref().filter(|runs| runs.allow.contains(&repair));
+    let until = match unattended {
+        Some(runs) if runs.window.is_some() => "the next maintenance window.".to_owned(),
+        Some(_) => "the next unattended run.".to_owned(),
+        None => format!(
+            "the next apply. To move it automatically, add `{repair}` to `unattended.allow`."
+        ),
+    };
+    found.note_for(
+        cluster.sets(),
+        format!(
+            "{} creates new {}s on any storage member. A new group of {} can therefore be outside \
+             its `pools` until {until}",
+            cluster.declared.engine.title(),
+            info.terms.group,
+            quoted(databases.iter().copied()),
+        ),
+    );
+}
+
+/// A pool's name or tier suggests what it holds, but only `pools` decides that.
+fn note_other_databases(input: &PlanInput<'_>, cluster: &ClusterModel<'_>, found: &mut Findings) {
+    let tiers = BTreeSet::from_iter(cluster.storage_pools().map(|pool| &pool.declared.data.tier));
+    if tiers.len() < 2 && !cluster.has_database_pools() {
+        return;
+    }
+
+    let existing = known_replicas(input.observed, cluster.name).into_iter();
+    let names = existing.flat_map(|map| &map.databases).chain(cluster.declared.databases.keys());
+    let mut others = BTreeSet::from_iter(names.map(String::as_str));
+    for (name, _) in cluster.database_pools() {
+        others.remove(name.as_str());
+    }
+    if others.is_empty() && cluster.has_database_pools() {
+        return;
+    }
+
+    let pools = Vec::from_iter(cluster.storage_pools().map(|pool| {
+        let tier = input.stack.tier_address(&pool.declared.data.tier);
+        format!("`{}` (tier `{}`)", pool.address.name(), tier.name())
+    }));
+    let pools = summarize_names(&Vec::from_iter(pools.iter().map(String::as_str)));
+
+    let text = match cluster.engine.info().rebalancing {
+        Rebalancing::Automatic => {
+            format!("Every database of {} uses all of its storage pools: {pools}.", cluster.address)
+        }
+        Rebalancing::Planned => {
+            let examples = match others.len() {
+                0 => String::new(),
+                _ => format!(" That applies to {}.", quoted(others.into_iter())),
+            };
+            format!(
+                "A database without `pools` can use every storage pool of {0}: {pools}.{examples} \
+                 To choose its pools, set `pools` in [{0}.database.NAME].",
+                cluster.address
+            )
+        }
+    };
+    found.note_for(cluster.sets(), text);
+}
+
+pub fn quoted<'a>(names: impl Iterator<Item = &'a str>) -> String {
+    let names = Vec::from_iter(names.map(|name| format!("`{name}`")));
+    summarize_names(&Vec::from_iter(names.iter().map(String::as_str)))
+}
