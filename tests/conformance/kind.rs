@@ -188,11 +188,12 @@ fn passes_on_test_nodes(arguments: &[&str], histories: &str) -> bool {
 }
 
 /// An exploration job has a timeout of 75 minutes, so the scenarios run in groups.
-const SCENARIO_GROUPS: [&str; 3] = [
+const SCENARIO_GROUPS: [&str; 4] = [
     "login,metrics,upgrade,restart,zones,vacate,stop-start,unattended,drill,restore-database,\
      restore-cluster",
     "lose-seed,lose-compute,lose-storage",
     "scale-out-compute,split,scale-seed,destroy-retained,migrate-seed",
+    "place-database",
 ];
 
 #[test]
@@ -240,6 +241,12 @@ fn separated_losses_pass_on_the_test_nodes() {
 #[ignore = ".ci/explore pods"]
 fn separated_scaling_passes_on_the_test_nodes() {
     assert!(group_passes("separated", 2));
+}
+
+#[test]
+#[ignore = ".ci/explore pods"]
+fn database_stays_on_its_pool_on_the_test_nodes() {
+    assert!(group_passes("mixed", 3));
 }
 
 #[test]

@@ -11,6 +11,9 @@ pub(crate) const STORAGE_POOL: &str = "data";
 /// Only the separated layout has this pool.
 pub(crate) const COMPUTE_POOL: &str = "query";
 
+/// The storage pool that the scenario `place-database` adds.
+pub(crate) const COLD_POOL: &str = "cold";
+
 const CONTROL_POOL: &str = "config";
 
 /// KaiwuDB has no control role, and requires one `mixed` pool.

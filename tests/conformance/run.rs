@@ -5,6 +5,7 @@
 mod crash;
 mod members;
 mod migration;
+mod placement;
 mod split;
 
 use std::cell::RefCell;
@@ -191,6 +192,7 @@ impl Run<'_> {
             Scenario::RestoreDatabase => return self.restore_database().await,
             Scenario::RestoreCluster => self.restore_cluster().await?,
             Scenario::MigrateSeed => self.migrate_seed_pool().await?,
+            Scenario::PlaceDatabase => self.place_database().await?,
             Scenario::Histories => histories::run(&mut self.deployment).await?,
         }
         Ok(Outcome::Passed)

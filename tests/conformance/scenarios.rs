@@ -3,6 +3,8 @@
 
 use std::collections::BTreeSet;
 
+use db_engine::cluster::EngineKind;
+
 use crate::layout::{Layout, STORAGE_POOL};
 use crate::options::{EngineOptions, Options};
 
@@ -34,13 +36,15 @@ pub(crate) enum Scenario {
     Drill,
     RestoreDatabase,
     RestoreCluster,
-    /// Runs last, because the other scenarios know the seed pool by its first name.
+    /// Follows the scenarios that know the seed pool by its first name.
     MigrateSeed,
+    /// Runs last, because it leaves a second storage pool.
+    PlaceDatabase,
     /// Runs instead of the other scenarios.
     Histories,
 }
 
-pub(crate) const SCENARIOS: [Scenario; 26] = [
+pub(crate) const SCENARIOS: [Scenario; 27] = [
     Scenario::Create,
     Scenario::Login,
     Scenario::Load,
@@ -66,6 +70,7 @@ pub(crate) const SCENARIOS: [Scenario; 26] = [
     Scenario::RestoreDatabase,
     Scenario::RestoreCluster,
     Scenario::MigrateSeed,
+    Scenario::PlaceDatabase,
     Scenario::Histories,
 ];
 
@@ -97,6 +102,7 @@ impl Scenario {
             Self::RestoreDatabase => "restore-database",
             Self::RestoreCluster => "restore-cluster",
             Self::MigrateSeed => "migrate-seed",
+            Self::PlaceDatabase => "place-database",
             Self::Histories => "histories",
         }
     }
@@ -132,6 +138,9 @@ impl Scenario {
             Self::Vacate if !options.may_cordon => Some("CORDON is not set"),
             Self::ScaleOutCompute | Self::LoseCompute | Self::ScaleInCompute => {
                 (layout == Layout::Mixed).then_some("this layout has no compute pool")
+            }
+            Self::PlaceDatabase => {
+                matches!(engine.kind, EngineKind::Kaiwudb(_)).then_some("KaiwuDB rejects `pools`")
             }
             Self::ScaleSeed | Self::LoseSeed => {
                 let is_storage = layout.seed_pool(engine.kind) == STORAGE_POOL;

@@ -6,7 +6,7 @@ use std::ops::Range;
 use db_engine::cluster::EngineKind;
 use toml::{Table, Value};
 
-use crate::layout::{Layout, STORAGE_POOL};
+use crate::layout::{COLD_POOL, Layout, STORAGE_POOL};
 use crate::options::{EngineOptions, Options, Storage};
 
 /// The parent of all local volumes on a node. Each run uses its own subdirectory.
@@ -17,6 +17,9 @@ pub(crate) const REPOSITORY_SECRET: &str = "repository-login";
 
 pub(crate) const NEW_SEED_POOL: &str = "fresh";
 
+/// The database that is declared together with [`COLD_POOL`].
+pub(crate) const NEW_DATABASE: &str = "archive";
+
 const CLUSTER_KEYS: &str = r#"
 protect = false
 credentials = { secret = "root-login", generate = true }
@@ -26,7 +29,7 @@ metrics = { discovery = "annotations" }
 
 /// The test starts the unattended run itself, so the CronJob's image is never needed.
 const UNATTENDED: &str = r#"
-unattended = { image = "tsinfra.invalid/tsinfra:unused", every = "24h", allow = ["restore-objects"] }
+unattended = { image = "tsinfra.invalid/tsinfra:unused", every = "24h", allow = ["restore-objects", "place-databases"] }
 "#;
 
 /// A restore gives a database only one replica, unless the stack declares more.
@@ -72,6 +75,8 @@ pub(crate) struct Shape {
     pub(crate) splits: bool,
     /// True if [`NEW_SEED_POOL`] has replaced the layout's seed pool.
     pub(crate) has_new_seed_pool: bool,
+    /// True if the cluster has [`COLD_POOL`], and some databases may use only that pool.
+    pub(crate) has_cold_pool: bool,
     /// True if CSI volumes outlive their PVCs.
     pub(crate) retains_volumes: bool,
     /// True after `tsinfra load`, which creates a database of its own.
@@ -163,6 +168,9 @@ pub(crate) fn text(options: &Options, engine: &EngineOptions, shape: &Shape) -> 
         }
 
         shape.layout.arrange(engine.kind, child(cluster, "pool"));
+        if shape.has_cold_pool {
+            add_cold_pool(cluster, engine.kind, shape);
+        }
         for (pool_name, pool) in child(cluster, "pool").iter_mut() {
             // One tier for each pool, so that no PVC takes the local volume of another pool.
             let first_nodes = shape.layout.first_nodes(engine.kind, pool_name);
@@ -184,6 +192,28 @@ pub(crate) fn text(options: &Options, engine: &EngineOptions, shape: &Shape) -> 
     }
     stack.insert("storage".into(), tiers.into());
     stack.to_string()
+}
+
+fn add_cold_pool(cluster: &mut Table, engine: EngineKind, shape: &Shape) {
+    let pools = child(cluster, "pool");
+    let mut pool = pools[STORAGE_POOL].as_table().expect("a pool").clone();
+    pool.extend(parse("role = 'storage'\nnodes = 3\nscale_out = 'migrate'"));
+    pools.insert(COLD_POOL.into(), pool.into());
+
+    let databases = child(cluster, "database");
+    if engine == EngineKind::Tdengine {
+        child(databases, NEW_DATABASE).extend(parse("replica = 3\nvgroups = 2"));
+    }
+
+    let loaded = match (engine, shape.has_simulated_data) {
+        (EngineKind::Iotdb, true) => "root.load0",
+        (EngineKind::Iotdb, false) => "root.conformance0",
+        (_, true) => "load0",
+        (_, false) => "metering",
+    };
+    for name in [loaded, NEW_DATABASE] {
+        child(databases, name).insert("pools".into(), vec![COLD_POOL].into());
+    }
 }
 
 fn override_cluster(cluster: &mut Table, engine: &EngineOptions, shape: &Shape) {

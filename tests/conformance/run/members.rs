@@ -122,7 +122,12 @@ impl Run<'_> {
         self.let_empty_member_start(key).await?;
 
         // IoTDB and TDengine ignore zones when they rebuild replicas. The next apply corrects that.
-        let consent = format!("--consent cluster.{}.same-zone", self.deployment.cluster().name);
+        let name = &self.deployment.cluster().name;
+        let mut consent = format!("--consent cluster.{name}.same-zone");
+        // The members of two storage pools share their nodes.
+        if self.deployment.shape.has_cold_pool {
+            consent += &format!(" --consent cluster.{name}.same-node");
+        }
 
         // `replace` is refused until the database has detected the loss.
         let preview = format!("plan --consent {key} {consent}");
@@ -132,6 +137,8 @@ impl Run<'_> {
 
         // A new DataNode is Ready some seconds before it accepts statements.
         self.deployment.place.pause().await?;
+
+        self.check_placement().await?;
 
         // `replace` postpones some changes, such as a new mnode.
         self.change_members(APPLY).await.map(drop)
