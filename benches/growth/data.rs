@@ -40,20 +40,44 @@ fn backup(number: usize, cluster: usize) -> String {
     )
 }
 
-/// Returns the cost of a plan without changes, and of one that migrates the only DataNode pool.
-fn migration(groups: usize) -> [f64; 2] {
-    let stack = stacks::clusters(1, &[3], 0)
+fn replicated_cluster() -> String {
+    stacks::clusters(1, &[3], 0)
         .replace(
             "schema_replication = 1, data_replication = 1",
             "schema_replication = 3, data_replication = 2, settings.wal_buffer_size_in_byte = 1048576",
         )
         .replace("2.0.5", "2.0.12")
-        .replace("\"4Gi\"", "\"32Gi\"");
+        .replace("\"4Gi\"", "\"32Gi\"")
+}
+
+/// Returns the cost of a plan without changes, and of one that migrates the only DataNode pool.
+fn migration(groups: usize) -> [f64; 2] {
+    let stack = replicated_cluster();
     let site = Site::deploy(&stack);
     site.run(&format!("load --groups {groups} --size 1Mi"));
     let unchanged = site.fastest("plan");
     site.write(&stack.replace("pool.data0", "pool.fresh"));
     [unchanged, site.fastest("plan")]
+}
+
+/// Returns the cost of a plan that moves two of four databases to a new, larger pool.
+fn placement(groups: usize) -> f64 {
+    let stack = replicated_cluster();
+    let site = Site::deploy(&stack);
+    site.run(&format!("load --groups {groups} --size 1Mi"));
+
+    let mut edited: toml::Table = stack.parse().expect("a stack");
+    let cluster = edited["cluster"]["c0"].as_table_mut().expect("a cluster");
+    let mut cold = cluster["pool"]["data0"].clone();
+    cold["storage"]["size"] = "1Ti".into();
+    cluster["pool"].as_table_mut().expect("pools").insert("cold".into(), cold);
+    cluster.extend(toml::toml! {
+        database."root.load0".pools = ["cold"]
+        database.load1.pools = ["cold"]
+    });
+
+    site.write(&edited.to_string());
+    site.fastest("plan")
 }
 
 fn backups(count: usize) -> f64 {
@@ -90,6 +114,8 @@ pub(crate) fn print_table() {
         migration(3_840)[1],
         15,
     );
+    let [few, many] = [384, 3_840].map(placement);
+    print("`plan` of a move to `pools`: 384 and 3,840 region groups", few, many, 15);
     print("`plan`: 100 and 1,000 backups with drills", backups(100), backups(1_000), 15);
     let [few, many] = [6, 60].map(unattended);
     print("`unattended` with due backups: 6 and 60 clusters", few, many, 15);
