@@ -12,6 +12,7 @@ mod failures;
 mod fulfillment;
 mod history;
 mod impact;
+mod layout;
 mod records;
 mod recovery;
 mod reported;
@@ -112,6 +113,18 @@ fn new_histories_have_no_false_statement() {
     // A small sample proves nothing about the rate.
     let (single, staged) = exemptions::single_approvals();
     assert!(staged < 100 || single * 100 >= staged * 95, "{single} of {staged} had one approval");
+}
+
+#[test]
+#[ignore = ".ci/run fast"]
+fn databases_stay_on_their_pools() {
+    audit(generated(0..20), Mix::PLACED);
+}
+
+#[test]
+#[ignore = ".ci/explore fast"]
+fn placed_histories_have_no_false_statement() {
+    audit_new(Mix::PLACED);
 }
 
 #[test]

@@ -101,6 +101,9 @@ fn table_with(dice: &mut Dice, document: &Value, place: &Place) -> Option<Value>
     Some(match (parent, name) {
         (".backup", "cluster") => with(json!(cluster)),
         (".cluster.restore", "from") => json!({ "from": format!("backup.{cluster}") }),
+        (".cluster.database", "pools") => {
+            with(json!([dice.pick(names(&document["cluster"][&place.path[1]]["pool"]))]))
+        }
         (".cluster.database", _) if dice.one_in(2) => with(value_for(dice, &place.key)),
         (".cluster.iotdb", "settings") => with(json!({ "query_timeout_threshold": 90_000 })),
         (".cluster.tdengine", "settings") => with(json!({ "numOfCommitThreads": 6 })),
@@ -186,6 +189,11 @@ fn common_edit(dice: &mut Dice, document: &mut Value) {
         return rename_pool(document, &name, &pool);
     }
 
+    if dice.one_in(12) {
+        let database = dice.pick(["load0", "load0", "fresh"]);
+        return stacks::place_database(dice, document, &name, database);
+    }
+
     let (key, value) = match dice.below(9) {
         0..=2 => {
             (format!("pool.{pool}.nodes"), json!((nodes + dice.pick([-2, -1, 1, 2, 3])).min(12)))
@@ -210,6 +218,7 @@ fn common_edit(dice: &mut Dice, document: &mut Value) {
                     removed["role"].as_str().unwrap(),
                     nodes as usize,
                 );
+                rename_in_databases(&mut document["cluster"][&name], &pool, "fresh");
             }
             ("pool".to_owned(), pools)
         }
@@ -223,11 +232,20 @@ fn rename_pool(document: &mut Value, cluster: &str, pool: &str) {
     let pools = document["cluster"][cluster]["pool"].as_object_mut().unwrap();
     let table = pools.remove(pool).unwrap();
     pools.insert(new_name.clone(), table);
+    rename_in_databases(&mut document["cluster"][cluster], pool, &new_name);
 
     let address = |pool: &str| format!("cluster.{cluster}.pool.{pool}");
     let mut blocks = document["moved"].as_array().cloned().unwrap_or_default();
     blocks.push(json!({ "from": address(pool), "to": address(&new_name) }));
     document["moved"] = json!(blocks);
+}
+
+fn rename_in_databases(cluster: &mut Value, pool: &str, new_name: &str) {
+    let databases = cluster.get_mut("database").and_then(Value::as_object_mut);
+    let lists = databases.into_iter().flatten().filter_map(|(_, table)| table.get_mut("pools"));
+    for name in lists.filter_map(Value::as_array_mut).flatten().filter(|name| *name == pool) {
+        *name = json!(new_name);
+    }
 }
 
 /// Returns an upgrade or a pool migration, as a JSON merge patch.
@@ -242,7 +260,9 @@ pub(super) fn long_change(dice: &mut Dice, document: &Value) -> Value {
         let pool = dice.pick(names(&cluster["pool"]));
         let mut table = cluster["pool"].as_object_mut().unwrap().remove(&pool).unwrap();
         table["storage"]["tier"] = json!(dice.pick(["kept", "temporary"]));
-        cluster["pool"][format!("next{}", pool.trim_end_matches(MOVED_SUFFIX))] = table;
+        let new_name = format!("next{}", pool.trim_end_matches(MOVED_SUFFIX));
+        cluster["pool"][&new_name] = table;
+        rename_in_databases(cluster, &pool, &new_name);
     }
     if parse(&edited).is_ok() { difference(document, &edited) } else { json!({}) }
 }

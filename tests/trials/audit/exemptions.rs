@@ -15,6 +15,9 @@ pub(super) enum Exemption {
     HaltedPlan,
     UncertainMoves,
     NoForecast,
+    UnknownLayout,
+    NewDatabase,
+    MisplacedData,
 }
 
 impl Exemption {
@@ -30,6 +33,9 @@ impl Exemption {
                 "a rough forecast only has to bound the stages that it approves"
             }
             Self::NoForecast => "a plan without a forecast only has to state a true minimum",
+            Self::UnknownLayout => "the layout reports that a member's data is unknown",
+            Self::NewDatabase => "a layout can omit a new database, which has no data",
+            Self::MisplacedData => "the plan reports why a database is outside its pools",
         }
     }
 

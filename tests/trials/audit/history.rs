@@ -20,21 +20,35 @@ const ROUNDS: usize = 2;
 pub(super) struct Mix {
     clusters: &'static [usize],
     failures_per_round: &'static [u32],
+    /// One stack in this many places its databases on pools.
+    placed_one_in: usize,
 }
 
 impl Mix {
-    pub(super) const BROAD: Self =
-        Self { clusters: &[1, 1, 2, 2, 2, 3], failures_per_round: &[0, 0, 1, 1, 2] };
+    pub(super) const BROAD: Self = Self {
+        clusters: &[1, 1, 2, 2, 2, 3],
+        failures_per_round: &[0, 0, 1, 1, 2],
+        placed_one_in: 8,
+    };
     /// All failures and edits meet in one cluster, where they can block each other's fixes.
-    pub(super) const DENSE: Self = Self { clusters: &[1], failures_per_round: &[1, 1, 2, 2] };
+    pub(super) const DENSE: Self =
+        Self { clusters: &[1], failures_per_round: &[1, 1, 2, 2], placed_one_in: 8 };
+    /// Every history starts with a database that moves to its pools, if the engine allows that.
+    pub(super) const PLACED: Self =
+        Self { clusters: &[1], failures_per_round: &[0, 0, 1], placed_one_in: 1 };
 
     pub(super) fn stack(self, dice: &mut Dice) -> serde_json::Value {
-        if dice.one_in(10) {
+        let is_placed = dice.one_in(self.placed_one_in);
+        if !is_placed && dice.one_in(10) {
             return stacks::one_node(dice);
         }
 
         let clusters = *dice.pick(self.clusters);
-        stacks::random(dice, clusters)
+        if is_placed {
+            stacks::with_placed_databases(dice, clusters)
+        } else {
+            stacks::random(dice, clusters)
+        }
     }
 }
 
@@ -53,11 +67,17 @@ pub(super) fn run(history: StoredHistory, mix: Mix) -> Audit {
 
 fn rounds(choices: &mut Choices, site: &mut Site, mix: Mix) -> Audit {
     // The planner refuses some valid stacks, such as one with local volumes in too few zones.
-    while !site.run(&Command::Apply, &[])?.is_success {
+    while !create(site)? {
         choices.discard();
         *site = Site::new(choices.next(|dice| mix.stack(dice)));
     }
     site.load(choices.next(|dice| dice.pick([2, 4, 6])), 1 << 30);
+
+    let unplaced = stacks::without_placed_databases(&site.document);
+    if unplaced != site.document && !apply(site, &Command::Apply)? {
+        site.document = unplaced;
+    }
+
     let mut wiped = Vec::new();
     let mut wiped_stores = Vec::new();
     let mut has_lost_data = false;
@@ -100,6 +120,16 @@ fn rounds(choices: &mut Choices, site: &mut Site, mix: Mix) -> Audit {
         return Ok(());
     }
     Engineer { site, versions }.recover()
+}
+
+/// Creates the clusters, but no database that sets `pools`. Such a database is loaded first, so that
+/// it has data to move.
+fn create(site: &mut Site) -> Audit<bool> {
+    let unplaced = stacks::without_placed_databases(&site.document);
+    let declared = std::mem::replace(&mut site.document, unplaced);
+    let run = site.run(&Command::Apply, &[]);
+    site.document = declared;
+    Ok(run?.is_success)
 }
 
 /// Edits the stack and runs a command. Returns whether the user keeps the edits.

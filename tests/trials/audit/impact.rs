@@ -13,7 +13,7 @@ use super::site::{Applied, Audit, Command, Start};
 use super::stacks::NAMESPACE;
 
 /// Schema regions and empty vgroups have a few kilobytes, which the databases do not always report.
-const NEGLIGIBLE_BYTES: u64 = 16 << 20;
+pub(super) const NEGLIGIBLE_BYTES: u64 = 16 << 20;
 
 fn cluster_name(database: &str) -> &str {
     database.rsplit('/').next().unwrap()
@@ -228,7 +228,7 @@ fn is_removed(Applied { plan, before, after, .. }: &Applied, pod: &str) -> bool 
 }
 
 /// True if a database would have copied data in the same time without the plan.
-fn copies_by_itself(Applied { before, after, .. }: &Applied) -> bool {
+pub(super) fn copies_by_itself(Applied { before, after, .. }: &Applied) -> bool {
     let mut control = before.clone();
     control.advance(Duration::from_millis(after.clock_ms - before.clock_ms));
     control.take_activity().values().any(|activity| activity.bytes_copied > 0)

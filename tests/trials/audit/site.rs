@@ -23,7 +23,7 @@ use tsinfra::survey::{PlanError, PlanRequest, plan_selection};
 
 pub(super) use super::commands::Command;
 use super::stacks::{self, NAMESPACE, names};
-use super::{exemptions, fulfillment, impact};
+use super::{exemptions, fulfillment, impact, layout};
 
 /// The error is a statement that the record contradicts.
 pub(super) type Audit<T = ()> = Result<T, String>;
@@ -144,12 +144,17 @@ impl Site {
         if run.is_success {
             for request in run.applied.chunk_by(|_, next| next.start != Start::Requested) {
                 impact::audit_first_plan(request)?;
+                // The first plan of a restore also covers the removal of its temporary copy.
+                let is_restore = matches!(command, Command::RestoreDatabase(_));
+                layout::audit_forecast(if is_restore { &run.applied } else { request })?;
                 if !self.has_failed {
                     let approvals = request.iter().filter(|stage| stage.start != Start::Covered);
                     exemptions::count_request(request.len(), approvals.count());
                 }
             }
-            fulfillment::audit(command, self, &before, &self.sandbox.snapshot(), &run)?;
+            let after = self.sandbox.snapshot();
+            fulfillment::audit(command, self, &before, &after, &run)?;
+            layout::audit_pools(command, &self.document, &before, &after, &run)?;
             if let Command::Backup(name) = command {
                 self.audit_backup(name, &run)?;
             }

@@ -1,5 +1,7 @@
 //! Generates stacks, as JSON documents that tests can edit.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Value, json};
 use tsinfra::k8s::object::{Kind, ObjectKey};
 use tsinfra::sandbox::SimCluster;
@@ -77,6 +79,9 @@ pub(super) fn random_pool(
             json!({ "kind": "local", "volumes": Vec::from_iter((1..=nodes + 2).map(volume)) });
     }
     let mut pool = pool(role, nodes, &tier);
+    if !tier.starts_with("local") && dice.one_in(4) {
+        pool["storage"]["size"] = json!(dice.pick(["20Gi", "1000Gi"]));
+    }
     if matches!(role, "mixed" | "storage") && dice.one_in(2) {
         pool["scale_out"] = json!(dice.pick(["migrate", "migrate", "split"]));
     }
@@ -93,6 +98,58 @@ pub(super) fn random(dice: &mut Dice, clusters: usize) -> Value {
             .into_iter()
             .find(|candidate| parse(candidate).is_ok())
             .expect("some cluster is valid");
+    }
+    document
+}
+
+/// Returns a stack in which the loaded database of at least one cluster sets `pools`.
+pub(super) fn with_placed_databases(dice: &mut Dice, clusters: usize) -> Value {
+    loop {
+        let mut document = random(dice, clusters);
+        for name in names(&document["cluster"]) {
+            let mut placed = document.clone();
+            place_database(dice, &mut placed, &name, "load0");
+            if parse(&placed).is_ok() {
+                document = placed;
+            }
+        }
+
+        if without_placed_databases(&document) != document {
+            return document;
+        }
+    }
+}
+
+/// Restricts a database to some storage pools. It adds a pool if the cluster has only one.
+pub(super) fn place_database(dice: &mut Dice, document: &mut Value, cluster: &str, database: &str) {
+    let pools = &document["cluster"][cluster]["pool"];
+    let mut storing = names(pools);
+    storing.retain(|pool| pools[pool]["role"] == "mixed" || pools[pool]["role"] == "storage");
+
+    if storing.len() == 1 && storing[0] != "cold" {
+        let nodes = dice.pick([3, 3, 4, 5]);
+        document["cluster"][cluster]["pool"]["cold"] =
+            random_pool(dice, document, "storage", nodes);
+        storing.push("cold".to_owned());
+    }
+
+    let chosen =
+        BTreeSet::from_iter((0..dice.pick([1, 1, 1, 2])).filter_map(|_| dice.any(&storing)));
+    let cluster = &mut document["cluster"][cluster];
+    let prefix = if cluster["engine"] == "iotdb" { "root." } else { "" };
+    cluster["database"][format!("{prefix}{database}")]["pools"] = json!(chosen);
+}
+
+pub(super) fn without_placed_databases(document: &Value) -> Value {
+    let mut document = document.clone();
+    for cluster in document["cluster"].as_object_mut().unwrap().values_mut() {
+        let Some(databases) = cluster.get_mut("database").and_then(Value::as_object_mut) else {
+            continue;
+        };
+        databases.retain(|_, database| database["pools"].is_null());
+        if databases.is_empty() {
+            cluster.as_object_mut().unwrap().remove("database");
+        }
     }
     document
 }
