@@ -44,7 +44,7 @@ fn find_problem(
 ) -> Option<Problem> {
     let storing = cluster.pools.values().filter(|pool| pool.role.stores_data());
     let storing = Vec::from_iter(storing.map(|pool| pool.name.as_str()));
-    let choices = format!("the pools that store data are {}", summarize_names(&storing));
+    let choices = format!("the storage pools are {}", summarize_names(&storing));
 
     let mut members = 0;
     for pool_name in &database.pools {

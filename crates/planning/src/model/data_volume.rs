@@ -21,6 +21,8 @@ pub const FILL_PERCENT: u64 = 80;
 pub struct DataVolume {
     /// The size once the stack is applied.
     pub bytes: u64,
+    /// False if the member will bind one of several local volumes. `bytes` is then the smallest.
+    pub is_size_known: bool,
     /// The size to which unattended runs may expand the volume.
     max_bytes: u64,
     reserve: Option<DiskReserve>,
@@ -31,12 +33,14 @@ impl DataVolume {
     pub fn all(stack: &Stack, pool: &PoolModel<'_>) -> Vec<Self> {
         let storage = &pool.declared.data;
         let unbound = size_of_new_volume(stack, pool);
+        let has_one_size = local_sizes(stack, pool).len() <= 1;
         let max_size = storage.max_size.map_or(0, |size| size.bytes());
         let reserve = pool.disk_reserve(VolumeContent::Data);
 
         let volume = |member: &MemberModel<'_>| {
             let bytes = bound_bytes(member).unwrap_or(unbound).max(storage.size.bytes());
-            Self { bytes, max_bytes: bytes.max(max_size), reserve }
+            let is_size_known = has_one_size || bound_bytes(member).is_some();
+            Self { bytes, is_size_known, max_bytes: bytes.max(max_size), reserve }
         };
         pool.members.iter().map(volume).collect()
     }
@@ -105,10 +109,8 @@ fn unbound_sizes(volumes: &[LocalVolume], pool: &PoolModel<'_>) -> BTreeSet<u64>
 impl ClusterModel<'_> {
     /// True if a storage member will bind one of several local volumes of different sizes.
     pub fn awaits_volume_sizes(&self, stack: &Stack) -> bool {
-        self.storage_pools().any(|pool| {
-            let has_unbound = pool.members.iter().any(|member| bound_bytes(member).is_none());
-            has_unbound && local_sizes(stack, pool).len() > 1
-        })
+        let mut volumes = self.storage_pools().flat_map(|pool| DataVolume::all(stack, pool));
+        volumes.any(|volume| !volume.is_size_known)
     }
 
     /// True if the declared storage members have different shares of the data, or may have.

@@ -64,23 +64,27 @@ struct PlanOutcome<'a> {
     steps: BTreeMap<&'a str, Vec<&'a Step>>,
     departing: BTreeSet<String>,
     expanded: BTreeSet<&'a ObjectKey>,
+    deleted: BTreeSet<&'a ObjectKey>,
     restored: BTreeSet<&'a str>,
 }
 
 impl<'a> PlanOutcome<'a> {
     fn new(plan: &'a Plan) -> Self {
-        let (mut steps, mut expanded) = (BTreeMap::<_, Vec<_>>::new(), BTreeSet::new());
+        let mut steps = BTreeMap::<_, Vec<_>>::new();
+        let (mut expanded, mut deleted) = (BTreeSet::new(), BTreeSet::new());
         for step in plan.order().unwrap_or_default().into_iter().map(|id| &plan.steps[id]) {
             if let Some(cluster) = step.database() {
                 steps.entry(cluster).or_default().push(step);
             }
             if matches!(step.action, Action::Expand { .. }) {
                 expanded.extend(step.action.object());
+            } else if matches!(step.action, Action::Delete { .. }) {
+                deleted.extend(step.action.object());
             }
         }
 
         let restored = plan.restores().map(|(cluster, ..)| cluster).collect();
-        Self { plan, steps, departing: plan.departing_members(), expanded, restored }
+        Self { plan, steps, departing: plan.departing_members(), expanded, deleted, restored }
     }
 
     /// True if the plan deletes a StatefulSet or a pod of a cluster. A destroy then leaves no member,
@@ -160,18 +164,20 @@ impl<'a> PlanOutcome<'a> {
         let Some(cluster) = input.model.cluster(roster.name) else { return };
         let mut declared = BTreeMap::new();
         for pool in &cluster.pools {
+            let is_changed = self.plan.changes.contains_key(&pool.stateful_set);
             for (member, volume) in pool.members.iter().zip(DataVolume::all(input.stack, pool)) {
-                declared.insert(&member.key.name, (member, volume));
+                declared.insert(&member.key.name, (member, volume, is_changed));
             }
         }
 
-        let awaits_sizes = cluster.awaits_volume_sizes(input.stack);
         for layout in after.members_mut() {
-            let Some((member, volume)) = declared.get(&layout.name) else { continue };
+            let Some((member, volume, is_changed)) = declared.get(&layout.name) else { continue };
             let claim = member.claim(VolumeContent::Data);
-            if claim.is_none_or(|(key, _)| self.expanded.contains(key)) {
-                let is_known = claim.is_some() || !awaits_sizes;
-                layout.capacity_bytes = is_known.then_some(volume.bytes);
+            if claim.is_some_and(|(key, _)| self.deleted.contains(key)) {
+                // The new PVC comes from the StatefulSet's template, and can bind any volume.
+                layout.capacity_bytes = None;
+            } else if claim.map_or(*is_changed, |(key, _)| self.expanded.contains(key)) {
+                layout.capacity_bytes = volume.is_size_known.then_some(volume.bytes);
             }
             if self.departing.contains(&member.address) {
                 (layout.node, layout.zone) = (None, None);
