@@ -27,10 +27,13 @@ pub fn may_cause_work(input: &PlanInput<'_>, plan: &Plan) -> bool {
     }
 
     let recounted = with_new_replica_counts(input, plan);
+    let moves = plan.steps.values().filter(|step| step.moved_group().is_some());
+    let with_moves = BTreeSet::from_iter(moves.filter_map(|step| step.database()));
+
     input.model.clusters.iter().any(|cluster| {
         let may_move = keeps_placement(cluster)
             && (recounted.contains(cluster.name)
-                || leaves_balance_open(input, plan, cluster)
+                || leaves_balance_open(input, plan, cluster, with_moves.contains(cluster.name))
                 || changes_unknown_placement(input, plan, cluster));
         may_move || may_leave_restarts(plan, cluster)
     })
@@ -53,13 +56,18 @@ fn may_leave_restarts(plan: &Plan, cluster: &ClusterModel<'_>) -> bool {
 }
 
 /// True if members join or leave, and only the next plan can balance the resulting members.
-fn leaves_balance_open(input: &PlanInput<'_>, plan: &Plan, cluster: &ClusterModel<'_>) -> bool {
+fn leaves_balance_open(
+    input: &PlanInput<'_>,
+    plan: &Plan,
+    cluster: &ClusterModel<'_>,
+    has_moves: bool,
+) -> bool {
     // A plan moves no group with a stuck replica.
     let skips_groups = !stuck_followers(input.observed, &cluster.database).is_empty();
 
     let name = plan.called(cluster.name);
     plan.impacts.iter().filter(|impact| impact.cluster == name).any(|impact| {
-        let is_balanced = plan.rebalances(impact) && !skips_groups;
+        let is_balanced = has_moves && !skips_groups;
         !impact.departing.is_empty() || impact.joining > 0 && !is_balanced
     })
 }
