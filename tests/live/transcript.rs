@@ -102,7 +102,7 @@ fn masked(text: &str) -> String {
         finished
             .extend(finished_step(line).map(|title| format!("done: {}\n", without_hash(title))));
         if !progressing {
-            let line = without_time(&without_hash(line));
+            let line = without_node(&without_time(&without_hash(line)));
             let _ = writeln!(shown, "{line}");
         }
         progressing |= line.starts_with("Steps: ");
@@ -125,6 +125,22 @@ fn without_time(line: &str) -> String {
             format!("{kept} TIME in simulated time{rest}")
         }
         None => line,
+    }
+}
+
+/// Masks the node in a member's line of the layout, because each target has its own scheduler.
+fn without_node(line: &str) -> String {
+    let mut words = line.split_whitespace();
+    let is_member = line.starts_with("    ") && words.next().is_some_and(|name| name.contains('-'));
+    match words.next() {
+        Some(node)
+            if is_member
+                && node.starts_with("worker-")
+                && line.contains(&format!("  {node}  ")) =>
+        {
+            line.replacen(node, "worker-N", 1)
+        }
+        Some(_) | None => line.to_owned(),
     }
 }
 
