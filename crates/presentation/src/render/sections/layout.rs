@@ -224,8 +224,10 @@ fn changed_pools(change: &LayoutChange) -> String {
     let mut text = String::new();
     for pool in PoolChange::all(change) {
         let mut members = pool.members().into_iter();
-        let is_unchanged = members.all(|MemberChange { before, after, .. }| {
-            before.map(|member| member.capacity_bytes) == after.map(|member| member.capacity_bytes)
+        let is_unchanged = members.all(|change| {
+            change.before.zip(change.after).is_some_and(|(before, after)| {
+                after.capacity_bytes.is_none() || after.capacity_bytes == before.capacity_bytes
+            })
         });
         if is_unchanged {
             continue;
