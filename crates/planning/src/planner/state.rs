@@ -214,10 +214,14 @@ fn backup_records(
     let mut records =
         input.cluster_state(cluster).map(|state| state.backups.clone()).unwrap_or_default();
     let has_own = own.clone().next().is_some();
-    let may_continue = plan.follow_up.is_some()
-        || !plan.steps.is_empty() && deferred_work::may_cause_work(input, plan);
+
+    // This reads the whole plan, so it runs only for a backup that the stack has removed.
+    let may_continue = || {
+        plan.follow_up.is_some()
+            || !plan.steps.is_empty() && deferred_work::may_cause_work(input, plan)
+    };
     records.retain(|name, record| {
-        let still_guards = input.stack.backups.contains_key(name) || may_continue;
+        let still_guards = input.stack.backups.contains_key(name) || may_continue();
         !has_own && record.before_risky_steps && still_guards
     });
     records.extend(own.map(|backup| (backup.name.clone(), record(backup))));
