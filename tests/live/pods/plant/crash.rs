@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::process::Command;
 
+use serde_json::Value;
 use tsinfra::k8s::object::{Kind, LABEL_POOL};
 
-use super::PodFixture;
+use super::{PodFixture, RECOVERY_TIMEOUT};
 
 impl PodFixture {
     /// Pauses the client and kills every member. The cluster must recover without an apply, with
@@ -29,11 +30,25 @@ impl PodFixture {
         });
         self.log_step(&format!("all {} members recovered from a kill", before.len()));
 
+        self.wait_for_replication();
         self.assert_all_rows();
         self.assert_queried_rows(self.written());
 
         drop(paused);
         self.wait_for_writes("writing again");
+    }
+
+    /// A replica that was behind at the kill can restart as the leader. Queries then miss its
+    /// backlog until the sender has repeated it. Without writes, the lag must reach zero.
+    fn wait_for_replication(&self) {
+        self.eventually_within(RECOVERY_TIMEOUT, "a replica lags after the crash", || {
+            let status = self.start(&["status", "--json"]).1.wait().text;
+            let parsed: Value = serde_json::from_str(&status).map_err(|_| status.clone())?;
+
+            let replication = &parsed["clusters"]["db"]["replication"];
+            if replication["max_lag"] == 0 { Ok(()) } else { Err(replication.to_string()) }
+        });
+        self.log_step("no replica lags");
     }
 
     /// The number of times that each member's container has restarted.
