@@ -18,6 +18,7 @@ pub(super) enum Exemption {
     UnknownLayout,
     NewDatabase,
     MisplacedData,
+    OtherNodes,
 }
 
 impl Exemption {
@@ -36,6 +37,9 @@ impl Exemption {
             Self::UnknownLayout => "the layout reports that a member's data is unknown",
             Self::NewDatabase => "a layout can omit a new database, which has no data",
             Self::MisplacedData => "the plan reports why a database is outside its pools",
+            Self::OtherNodes => {
+                "new members on other nodes than in the forecast can swap their data in a pool"
+            }
         }
     }
 

@@ -6,7 +6,7 @@ use db_engine::census::Census;
 use serde_json::Value;
 use tsinfra::k8s::object::{Kind, ObjectKey};
 use tsinfra::plan::actions::expansion;
-use tsinfra::plan::layout::{ClusterLayout, MemberLayout, StoredData};
+use tsinfra::plan::layout::{ClusterLayout, LayoutChange, MemberLayout, StoredData};
 use tsinfra::sandbox::SimCluster;
 
 use super::exemptions::Exemption;
@@ -31,7 +31,14 @@ pub(super) fn audit_forecast(stages: &[Applied]) -> Audit {
         }
 
         let audit = audit_members(&change.after, &last.after, cluster).and_then(|()| {
-            let audit = audit_data(&change.after, &first.before, &last.after, cluster);
+            let mut audit = audit_data(&change.after, &first.before, &last.after, cluster);
+            if audit.is_err()
+                && Exemption::OtherNodes.when(has_other_nodes(first, &last.after, cluster))
+            {
+                let swapped = with_swapped_members(change, &last.after, cluster);
+                audit = audit_data(&swapped, &first.before, &last.after, cluster);
+            }
+
             let is_own =
                 audit.is_err() && Exemption::OwnCopy.when(stages.iter().any(copies_by_itself));
             if is_own { Ok(()) } else { audit }
@@ -39,6 +46,43 @@ pub(super) fn audit_forecast(stages: &[Applied]) -> Audit {
         audit.map_err(|finding| format!("the layout after the change {finding}"))?;
     }
     Ok(())
+}
+
+/// True if a pod runs on a different node than in the forecast, whose moves depend on the nodes.
+fn has_other_nodes(first: &Applied, world: &SimCluster, cluster: &str) -> bool {
+    let layouts = first.plan.later_stages().iter().filter_map(|stage| stage.layouts.get(cluster));
+
+    layouts.flat_map(|change| change.before.members()).any(|member| {
+        let pod = world.get(&ObjectKey::namespaced(Kind::Pod, NAMESPACE, member.name.clone()));
+        let actual = pod.and_then(|pod| pod["spec"]["nodeName"].as_str());
+        actual.zip(member.node.as_deref()).is_some_and(|(actual, forecast)| actual != forecast)
+    })
+}
+
+/// Returns the layout after a change, with the figures of each pool's new members in the order of
+/// their actual replica counts.
+fn with_swapped_members(change: &LayoutChange, world: &SimCluster, cluster: &str) -> ClusterLayout {
+    let mut actual: BTreeMap<String, usize> = BTreeMap::new();
+    for group in census(world, cluster).into_iter().flat_map(|census| census.groups.into_values()) {
+        for replica in group.replicas.into_values().filter(|_| group.database.is_some()) {
+            *actual.entry(replica.pod).or_default() += 1;
+        }
+    }
+
+    let existing = BTreeSet::from_iter(change.before.members().map(|member| &member.name));
+    let mut layout = change.after.clone();
+    for pool in &mut layout.pools {
+        let new = pool.members.iter_mut().filter(|member| !existing.contains(&member.name));
+        let mut new = Vec::from_iter(new);
+
+        new.sort_by_key(|member| member.data().map(|data| data.replicas));
+        let figures = Vec::from_iter(new.iter().map(|member| member.databases.clone()));
+        new.sort_by_key(|member| actual.get(&member.name).copied());
+        for (member, databases) in new.into_iter().zip(figures) {
+            member.databases = databases;
+        }
+    }
+    layout
 }
 
 fn audit_members(layout: &ClusterLayout, world: &SimCluster, cluster: &str) -> Audit {

@@ -226,6 +226,10 @@ impl Engineer<'_> {
                 if stacks::parse(document).is_err() {
                     document["cluster"][cluster]["pool"] = pools.clone();
                 }
+                // `validate` then names each database that still lists a pool by its later name.
+                if stacks::parse(document).is_err() {
+                    *document = stacks::without_placed_databases(document);
+                }
             }
             StackChange::RestoreSeedPool { old, new: ResourceAddress::Pool(cluster, new) } => {
                 document["cluster"][cluster]["pool"][new]["role"] = json!("storage");

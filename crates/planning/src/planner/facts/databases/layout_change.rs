@@ -66,25 +66,42 @@ struct PlanOutcome<'a> {
     expanded: BTreeSet<&'a ObjectKey>,
     deleted: BTreeSet<&'a ObjectKey>,
     restored: BTreeSet<&'a str>,
+    /// The last size that a step gives each StatefulSet. Only an apply uses the declared size.
+    sizes: BTreeMap<&'a ObjectKey, u64>,
 }
 
 impl<'a> PlanOutcome<'a> {
     fn new(plan: &'a Plan) -> Self {
         let mut steps = BTreeMap::<_, Vec<_>>::new();
         let (mut expanded, mut deleted) = (BTreeSet::new(), BTreeSet::new());
+        let mut sizes = BTreeMap::new();
+
         for step in plan.order().unwrap_or_default().into_iter().map(|id| &plan.steps[id]) {
             if let Some(cluster) = step.database() {
                 steps.entry(cluster).or_default().push(step);
             }
-            if matches!(step.action, Action::Expand { .. }) {
-                expanded.extend(step.action.object());
-            } else if matches!(step.action, Action::Delete { .. }) {
-                deleted.extend(step.action.object());
+
+            match &step.action {
+                Action::Expand { .. } => expanded.extend(step.action.object()),
+                Action::Delete { .. } => deleted.extend(step.action.object()),
+                Action::Create { object, manifest } | Action::Update { object, manifest, .. } => {
+                    sizes.extend(manifest["spec"]["replicas"].as_u64().map(|size| (object, size)));
+                }
+                Action::Scale { object, to, .. } => {
+                    sizes.insert(object, u64::from(*to));
+                }
+                _ => {}
             }
         }
 
         let restored = plan.restores().map(|(cluster, ..)| cluster).collect();
-        Self { plan, steps, departing: plan.departing_members(), expanded, deleted, restored }
+        let departing = plan.departing_members();
+        Self { plan, steps, departing, expanded, deleted, restored, sizes }
+    }
+
+    /// True if the plan gives a StatefulSet a size that includes this member.
+    fn starts(&self, set: &ObjectKey, member: &MemberModel<'_>) -> bool {
+        self.sizes.get(set).is_some_and(|size| u64::from(member.ordinal) < *size)
     }
 
     /// True if the plan deletes a StatefulSet or a pod of a cluster. A destroy then leaves no member,
@@ -101,8 +118,7 @@ impl<'a> PlanOutcome<'a> {
         let change = self.plan.changes.get(&pool.stateful_set).map(|change| change.operation);
         match (change, member.intent) {
             (Some(ChangeOperation::Delete), _) => false,
-            (Some(_), MemberIntent::Wanted) => true,
-            (None, MemberIntent::Wanted) => exists(member),
+            (_, MemberIntent::Wanted) => exists(member) || self.starts(&pool.stateful_set, member),
             (_, MemberIntent::Surplus) => {
                 // A member that never joined is removed by the scale-in alone.
                 let is_scaled_away = change.is_some() && member.listed.is_none();
@@ -164,19 +180,19 @@ impl<'a> PlanOutcome<'a> {
         let Some(cluster) = input.model.cluster(roster.name) else { return };
         let mut declared = BTreeMap::new();
         for pool in &cluster.pools {
-            let is_changed = self.plan.changes.contains_key(&pool.stateful_set);
             for (member, volume) in pool.members.iter().zip(DataVolume::all(input.stack, pool)) {
-                declared.insert(&member.key.name, (member, volume, is_changed));
+                let is_started = self.starts(&pool.stateful_set, member);
+                declared.insert(&member.key.name, (member, volume, is_started));
             }
         }
 
         for layout in after.members_mut() {
-            let Some((member, volume, is_changed)) = declared.get(&layout.name) else { continue };
+            let Some((member, volume, is_started)) = declared.get(&layout.name) else { continue };
             let claim = member.claim(VolumeContent::Data);
             if claim.is_some_and(|(key, _)| self.deleted.contains(key)) {
                 // The new PVC comes from the StatefulSet's template, and can bind any volume.
                 layout.capacity_bytes = None;
-            } else if claim.map_or(*is_changed, |(key, _)| self.expanded.contains(key)) {
+            } else if claim.map_or(*is_started, |(key, _)| self.expanded.contains(key)) {
                 layout.capacity_bytes = volume.is_size_known.then_some(volume.bytes);
             }
             if self.departing.contains(&member.address) {
