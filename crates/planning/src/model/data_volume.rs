@@ -32,8 +32,9 @@ impl DataVolume {
     /// Returns the volumes of a pool's declared members, by ordinal.
     pub fn all(stack: &Stack, pool: &PoolModel<'_>) -> Vec<Self> {
         let storage = &pool.declared.data;
-        let unbound = size_of_new_volume(stack, pool);
-        let has_one_size = local_sizes(stack, pool).len() <= 1;
+        let local = local_sizes(stack, pool);
+        let unbound = local.first().copied().unwrap_or_else(|| size_of_csi_volume(pool));
+        let has_one_size = local.len() <= 1;
         let max_size = storage.max_size.map_or(0, |size| size.bytes());
         let reserve = pool.disk_reserve(VolumeContent::Data);
 
@@ -67,14 +68,9 @@ fn bound_bytes(member: &MemberModel<'_>) -> Option<u64> {
     member.claim(VolumeContent::Data)?.1.as_claim().capacity().map(bytes)
 }
 
-/// A volume can be larger than its PVC requests: a local volume has its own size, and some drivers
-/// round up.
-fn size_of_new_volume(stack: &Stack, pool: &PoolModel<'_>) -> u64 {
+/// A volume can be larger than its PVC requests, because some drivers round up.
+fn size_of_csi_volume(pool: &PoolModel<'_>) -> u64 {
     let requested = pool.declared.data.size.bytes();
-    if let Some(smallest) = local_sizes(stack, pool).first() {
-        return *smallest;
-    }
-
     let same_request = pool.members.iter().filter(|member| {
         let claim = member.claim(VolumeContent::Data);
         claim.and_then(|(_, claim)| claim.as_claim().request()).map(bytes) == Some(requested)
