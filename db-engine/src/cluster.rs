@@ -315,8 +315,8 @@ pub struct ClusterSpec {
     pub voters: u32,
     /// The addresses of the compute-only members.
     pub compute_members: Vec<String>,
-    /// The addresses of the storage and mixed members.
-    pub storage_members: Vec<String>,
+    /// The addresses of the members of each storage or mixed pool, by the pool's name.
+    pub storage_pools: BTreeMap<String, Vec<String>>,
     /// The declared databases, by name.
     pub databases: BTreeMap<String, DatabaseSpec>,
     /// The addresses of the storage members whose pool sets `scale_out = "split"`.
@@ -366,6 +366,8 @@ pub struct DatabaseSpec {
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct PoolSpec {
+    /// The name with which the pool was created.
+    pub name: String,
     pub role: Role,
     /// The DNS suffix of a member: `<service>.<namespace>.svc.<cluster domain>`.
     pub domain: String,

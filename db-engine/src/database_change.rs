@@ -1,6 +1,8 @@
 //! Statements that reconcile a database with its stack (voters, databases, region placement), and
 //! the conditions that show their completion.
 
+mod balance;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
@@ -149,6 +151,13 @@ pub enum DatabaseCondition {
     /// No zone constraint excludes compute-only members from storing data (KaiwuDB).
     #[serde(rename = "stores_anywhere")]
     NoPlacementConstraint,
+    /// A database's zone excludes exactly these pools, and the members at `addresses` hold none of
+    /// its replicas (KaiwuDB).
+    PoolsExcluded {
+        database: String,
+        pools: BTreeSet<String>,
+        addresses: BTreeSet<String>,
+    },
     /// Each of these members holds about its share of the replicas.
     #[serde(rename = "hold_shares")]
     Balanced {
@@ -263,6 +272,7 @@ impl DatabaseCondition {
             | Self::PasswordSet
             | Self::ComputeExcluded
             | Self::NoPlacementConstraint
+            | Self::PoolsExcluded { .. }
             | Self::GroupSplit { .. }
             | Self::DatabaseReady { .. }
             | Self::OptionsSet { .. }
@@ -294,6 +304,12 @@ impl DatabaseCondition {
                 "no zone configuration excludes compute nodes".to_owned()
             }
             Self::ComputeExcluded => "all built-in zones exclude compute nodes".to_owned(),
+            Self::PoolsExcluded { pools, .. } if pools.is_empty() => {
+                "the database's zone excludes no pool".to_owned()
+            }
+            Self::PoolsExcluded { .. } => {
+                "no other pool holds a replica of the database".to_owned()
+            }
             Self::NoPredecessor { .. } => "the old node's replicas are rebuilt".to_owned(),
             Self::Balanced { .. } => "the replica counts are balanced".to_owned(),
             Self::NotLeader { .. } => {
@@ -424,7 +440,10 @@ impl DatabaseCondition {
                 );
             }
             Self::NoPlacementConstraint => {}
-            Self::Balanced { addresses } => check_balanced(topology, addresses)?,
+            Self::PoolsExcluded { database, pools, addresses } => {
+                check_exclusion(topology, database, pools, addresses)?;
+            }
+            Self::Balanced { addresses } => balance::check_balanced(topology, addresses)?,
             Self::DatabaseReady { database, replicas, retention_days } => {
                 let Some(seen) = topology.databases.get(database) else {
                     return pending(format!("database `{database}` does not exist yet"));
@@ -526,39 +545,20 @@ impl DatabaseCondition {
     }
 }
 
-/// How far a balanced member may be below its share of the replicas: the share divided by the
-/// first number, but at least the second number. KaiwuDB balances nodes to within 5%, and ignores a
-/// difference of two replicas.
-const SHORTFALL_TOLERANCE: (u64, u64) = (4, 3);
-
-/// Checks that each member in `addresses` is running and holds nearly its share of the replicas, or
-/// more.
-fn check_balanced(topology: &Topology, addresses: &BTreeSet<String>) -> Result<(), UnmetCondition> {
-    let (divisor, minimum) = SHORTFALL_TOLERANCE;
-    for address in addresses {
-        let (held, share) = (topology.running(address)?.regions, fair_share(topology, address));
-        if held < share.saturating_sub((share / divisor).max(minimum)) {
-            return pending(format!(
-                "{} has too few replicas ({held}; its share is {share})",
-                host(address)
-            ));
-        }
+fn check_exclusion(
+    topology: &Topology,
+    database: &str,
+    pools: &BTreeSet<String>,
+    addresses: &BTreeSet<String>,
+) -> Result<(), UnmetCondition> {
+    let current = topology.database_constraints.get(database).cloned().unwrap_or_default();
+    if current.excluded != *pools {
+        return pending(format!("database `{database}` does not have the new constraints yet"));
     }
-    Ok(())
-}
 
-/// The number of replicas that a member gets: the average, unless its locality cannot hold that
-/// many for each of its members. Three zones hold one of three replicas each, whatever their sizes.
-fn fair_share(topology: &Topology, address: &str) -> u64 {
-    let stores = |member: &&String| !topology.compute_members.contains(*member);
-    let storing = topology.members.keys().filter(stores);
-    let localities: Vec<&str> =
-        storing.map(|member| topology.localities.get(member).unwrap_or(member).as_str()).collect();
-    let own = topology.localities.get(address).map_or(address, String::as_str);
-    let neighbors = localities.iter().filter(|locality| **locality == own).count().max(1) as u64;
-    let distinct = BTreeSet::from_iter(&localities).len().max(1) as u64;
-    let total: u64 = topology.members.values().map(|member| member.regions).sum();
-    let copies = u64::from(topology.default_replicas.max(1));
-    let locality_max = total * copies.div_ceil(distinct) / copies;
-    (total / localities.len().max(1) as u64).min(locality_max / neighbors)
+    match current.replicas_on(addresses) {
+        0 => Ok(()),
+        1 => pending(format!("1 replica of `{database}` is still on another pool")),
+        more => pending(format!("{more} replicas of `{database}` are still on other pools")),
+    }
 }

@@ -13,6 +13,7 @@ pub mod dialect;
 pub mod decommission;
 mod info;
 mod nodes;
+mod pools;
 mod ranges;
 mod followers;
 pub mod releases;
@@ -163,16 +164,24 @@ impl TopologyQueries for Kaiwudb {
     }
 
     fn detail_statements(&self, topology: &Topology) -> Vec<Statement> {
-        let uses_cli = self.dialect.direct.is_none();
-        uses_cli.then(|| commands::details(topology)).flatten().into_iter().collect()
+        match self.dialect.direct {
+            Some(_) if topology.has_excluded_pools() => self.replica_map_statements(topology),
+            Some(_) => Vec::new(),
+            None => commands::details(topology).into_iter().collect(),
+        }
     }
 
     fn read_details(
         &self,
         responses: &[Answer],
-        topology: Topology,
+        mut topology: Topology,
     ) -> Result<Topology, ResponseError> {
         match self.dialect.direct {
+            Some(_) if topology.has_excluded_pools() => {
+                let map = self.read_replica_map(responses, &topology)?;
+                pools::add_holders(&mut topology, &map);
+                Ok(topology)
+            }
             Some(_) => Ok(topology),
             None => commands::read_details(responses, topology),
         }
@@ -237,20 +246,34 @@ impl Bootstrap for Kaiwudb {
         let settings =
             settings::pending_changes(self.dialect.variant.title(), &cluster.settings, topology);
         let databases = databases::pending_changes(self.dialect, cluster, topology);
-        match (replicate, settings, databases) {
-            (Ok(replicas), Ok(settings), Ok(databases)) => {
-                let constraints =
-                    compute::exclude_compute_nodes(&self.dialect.zones, cluster, topology);
-                let telemetry = settings::disable_telemetry(&cluster.settings, topology)
-                    .filter(|_| self.dialect.variant.is_default());
-                let settings = settings.into_iter().chain(telemetry);
-                let first =
-                    replicas.into_iter().chain(constraints).chain(settings).chain(databases);
-                Ok(first.chain(split::pending_change(cluster, topology)).collect())
+        let placement = pools::pending_changes(self.dialect, cluster, topology);
+
+        match (replicate, settings, databases, placement) {
+            (Ok(replicas), Ok(settings), Ok(databases), Ok(placement)) => {
+                let mut changes = Vec::from_iter(replicas);
+                changes.extend(compute::exclude_compute_nodes(
+                    &self.dialect.zones,
+                    cluster,
+                    topology,
+                ));
+
+                changes.extend(settings);
+                if self.dialect.variant.is_default() {
+                    changes.extend(settings::disable_telemetry(&cluster.settings, topology));
+                }
+
+                changes.extend(databases);
+                changes.extend(placement);
+                changes.extend(split::pending_change(cluster, topology));
+                Ok(changes)
             }
-            (replicas, settings, databases) => {
-                let others = [settings.err(), databases.err()].into_iter().flatten().flatten();
-                Err(replicas.err().into_iter().chain(others).collect())
+            (replicas, settings, databases, placement) => {
+                let others = [settings.err(), databases.err(), placement.err()];
+                Err(replicas
+                    .err()
+                    .into_iter()
+                    .chain(others.into_iter().flatten().flatten())
+                    .collect())
             }
         }
     }

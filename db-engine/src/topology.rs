@@ -102,6 +102,9 @@ pub struct Topology {
     /// The zone configurations that allow data on compute nodes (KaiwuDB).
     #[serde(skip)]
     pub open_zones: BTreeSet<String>,
+    /// The databases that have placement constraints of their own, by name (KaiwuDB).
+    #[serde(skip)]
+    pub database_constraints: BTreeMap<String, DatabaseConstraints>,
     /// The locality of each member that has one, by address. The database spreads the replicas of
     /// a group evenly over the localities (KaiwuDB).
     #[serde(skip)]
@@ -192,6 +195,11 @@ fn is_zero(number: &u32) -> bool {
 }
 
 impl Topology {
+    /// True if the zone of some database excludes a pool (KaiwuDB).
+    pub fn has_excluded_pools(&self) -> bool {
+        self.database_constraints.values().any(|constraints| !constraints.excluded.is_empty())
+    }
+
     /// Returns the value that was read for a part. After an error, records the part as unknown and
     /// returns an empty value.
     pub(crate) fn or_unknown<T: Default>(
@@ -456,6 +464,24 @@ pub struct ObservedDatabase {
     /// True for a relational database, false for a time-series database (KaiwuDB).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_relational: bool,
+}
+
+/// The zone constraints of one database (KaiwuDB).
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DatabaseConstraints {
+    /// The names of the pools that must hold none of the database's replicas.
+    pub excluded: BTreeSet<String>,
+    /// A zone of the database, or of one of its tables, with constraints that tsinfra did not set.
+    pub foreign_zone: Option<String>,
+    /// The number of the database's replicas on each member, by address. Read only if some database
+    /// excludes a pool.
+    pub holders: BTreeMap<String, u64>,
+}
+
+impl DatabaseConstraints {
+    pub fn replicas_on(&self, addresses: &BTreeSet<String>) -> u64 {
+        addresses.iter().filter_map(|address| self.holders.get(address)).sum()
+    }
 }
 
 /// The sizes that determine when the database splits region groups.

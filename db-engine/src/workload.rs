@@ -21,6 +21,10 @@ pub const NODE_VARIABLE: &str = "TSINFRA_NODE";
 /// The environment variable with the words `NODE=ZONE`, for a member whose pod has no zone label.
 pub const NODE_ZONES_VARIABLE: &str = "TSINFRA_NODE_ZONES";
 
+/// The environment variable with the name of a member's pool, if the database itself keeps data on
+/// pools.
+pub const POOL_VARIABLE: &str = "TSINFRA_POOL";
+
 /// The process that every member of a pool runs. Only the member's name differs.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Workload {

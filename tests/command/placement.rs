@@ -26,6 +26,8 @@ pool.query = { role = "compute", nodes = 1, storage = { tier = "nvme", size = "1
 
 const TDENGINE: &str = "engine = \"tdengine\"\nversion = \"3.3.6.6\"\n";
 
+const KAIWUDB: &str = "engine = \"kaiwudb\"\nversion = \"3.2.1\"\n";
+
 /// The edits append their keys at `# more`.
 const HOT: &str = r#"pool.hot = { role = "mixed", nodes = 3, scale_out = "migrate", storage = { tier = "nvme", size = "100Gi" } }
 # more
@@ -277,5 +279,67 @@ fn settings_of_an_enterprise_edition_get_a_warning() {
 
         let text = unwrap_lines(&in_sandbox(folder.path(), "plan", 0));
         assert!(text.contains("which the open-source edition of"), "{text}");
+    }
+}
+
+#[test]
+fn stop_shows_no_member_that_was_never_created() {
+    let folder = loaded(IOTDB);
+    let dir = folder.path();
+    edit_stack(dir, "\"mixed\", nodes = 3", "\"mixed\", nodes = 5");
+
+    let text = in_sandbox(dir, "stop --auto-approve", 0);
+
+    assert!(!text.contains("Layout of") && !text.contains("db-hot-3"), "{text}");
+}
+
+/// Returns a KaiwuDB cluster whose database `archive` has moved to a new pool.
+fn kaiwudb_with_archive() -> TempDir {
+    let folder = loaded(&format!("{KAIWUDB}database.archive = {{}}\n"));
+    let dir = folder.path();
+    add_cold_pool(dir, "1Ti");
+    edit_stack(dir, "archive = {}", "archive = { pools = [\"cold\"] }");
+
+    let text = unwrap_lines(&in_sandbox(dir, "apply --auto-approve", 0));
+    assert!(text.contains("cannot check that database `archive` fits into pool `cold`"), "{text}");
+    folder
+}
+
+fn assert_archive_is_only_on(dir: &Path, expected: &str) {
+    in_sandbox(dir, "plan --detailed-exitcode", 0);
+
+    for (name, pool) in pools(dir) {
+        let held: u64 = replicas(&pool, "archive").iter().sum();
+        assert_eq!(held, if name == expected { 3 } else { 0 }, "{pool}");
+    }
+}
+
+#[test]
+fn kaiwudb_database_stays_on_its_pool_through_a_scale_out_and_a_scale_in() {
+    let folder = kaiwudb_with_archive();
+    let dir = folder.path();
+    assert_archive_is_only_on(dir, "cold");
+
+    for (old, new) in
+        [("\"storage\", nodes = 3", "\"storage\", nodes = 5"), ("nodes = 5", "nodes = 3")]
+    {
+        edit_stack(dir, old, new);
+        in_sandbox(dir, "apply --auto-approve", 0);
+        assert_archive_is_only_on(dir, "cold");
+    }
+}
+
+/// The drain would stall if the constraint still excluded the remaining pool.
+#[test]
+fn kaiwudb_database_leaves_a_pool_that_the_same_edit_removes() {
+    for keys in ["{ pools = [\"hot\"] }", "{}"] {
+        let folder = kaiwudb_with_archive();
+        let dir = folder.path();
+        edit_stack(dir, "pool.cold", "# pool.cold");
+        edit_stack(dir, "{ pools = [\"cold\"] }", keys);
+
+        in_sandbox(dir, "apply --auto-approve --consent cluster.db.pool.cold", 0);
+
+        assert_archive_is_only_on(dir, "hot");
     }
 }

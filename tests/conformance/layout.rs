@@ -81,7 +81,7 @@ impl Layout {
         match (self.seed_pool(engine), pool) {
             (KAIWUDB_SEED_POOL, KAIWUDB_SEED_POOL) => 0..1,
             (KAIWUDB_SEED_POOL, COMPUTE_POOL) => 1..2,
-            (KAIWUDB_SEED_POOL, _) => 1..3,
+            (KAIWUDB_SEED_POOL, STORAGE_POOL) => 1..3,
             (_, COMPUTE_POOL) => 0..2,
             _ => 0..3,
         }

@@ -127,13 +127,13 @@ fn simulated_separated_tdengine_passes() {
 
 #[test]
 fn simulated_mixed_kaiwudb_passes() {
-    let skipped = [&OF_OTHER_POOLS[..], &["scale-seed", "place-database"]].concat();
+    let skipped = [&OF_OTHER_POOLS[..], &["scale-seed"]].concat();
     assert_eq!(skipped_in_sandbox("kaiwudb", "3.2.0", Layout::Mixed), skipped);
 }
 
 #[test]
 fn simulated_separated_kaiwudb_passes() {
-    assert_eq!(skipped_in_sandbox("kaiwudb", "3.2.0", Layout::Separated), ["place-database"]);
+    assert_eq!(skipped_in_sandbox("kaiwudb", "3.2.0", Layout::Separated), [""; 0]);
 }
 
 /// CSI volumes need a different reclaim policy for `destroy`, and no entry for a new member.

@@ -140,7 +140,9 @@ impl Scenario {
                 (layout == Layout::Mixed).then_some("this layout has no compute pool")
             }
             Self::PlaceDatabase => {
-                matches!(engine.kind, EngineKind::Kaiwudb(_)).then_some("KaiwuDB rejects `pools`")
+                let is_other_dialect =
+                    matches!(engine.kind, EngineKind::Kaiwudb(variant) if !variant.is_default());
+                is_other_dialect.then_some("this dialect rejects `pools`")
             }
             Self::ScaleSeed | Self::LoseSeed => {
                 let is_storage = layout.seed_pool(engine.kind) == STORAGE_POOL;

@@ -208,8 +208,9 @@ fn add_cold_pool(cluster: &mut Table, engine: EngineKind, shape: &Shape) {
     let loaded = match (engine, shape.has_simulated_data) {
         (EngineKind::Iotdb, true) => "root.load0",
         (EngineKind::Iotdb, false) => "root.conformance0",
-        (_, true) => "load0",
-        (_, false) => "metering",
+        (EngineKind::Tdengine, true) => "load0",
+        (EngineKind::Tdengine, false) => "metering",
+        (EngineKind::Kaiwudb(_), _) => "conformance",
     };
     for name in [loaded, NEW_DATABASE] {
         child(databases, name).insert("pools".into(), vec![COLD_POOL].into());

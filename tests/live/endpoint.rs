@@ -132,7 +132,7 @@ fn probe_spec(topology: &Topology, keep_days: u32) -> ClusterSpec {
         settings: [].into(),
         voters: u32::try_from(topology.voters.len()).expect("the count fits"),
         compute_members: Vec::new(),
-        storage_members: Vec::new(),
+        storage_pools: [].into(),
         databases: [(DATABASE.to_owned(), probe)].into(),
         seed_host: topology.voters.keys().next().cloned().unwrap_or_default(),
         clients: Default::default(),

@@ -58,6 +58,12 @@ pub fn summarize_names(names: &[&str]) -> String {
     }
 }
 
+/// Like [`summarize_names`], with each name in backquotes.
+pub fn quoted_names<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
+    let names = Vec::from_iter(names.into_iter().map(|name| format!("`{name}`")));
+    summarize_names(&Vec::from_iter(names.iter().map(String::as_str)))
+}
+
 /// Escapes the same characters as [`escape_untrusted`] with JSON escapes, so that the JSON value is
 /// unchanged. Preserves newlines and spaces between fields.
 pub fn escape_untrusted_json(text: &str) -> String {

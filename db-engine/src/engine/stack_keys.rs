@@ -50,8 +50,6 @@ pub struct DatabaseKeys {
     pub retention_is_retroactive: bool,
     /// The key that marks a database as relational, if supported. Relational data never expires.
     pub relational: Option<&'static str>,
-    /// Whether tsinfra can keep a database on some of the cluster's pools.
-    pub has_pools: bool,
     pub max_name_length: usize,
     /// The names of the engine's system databases.
     pub reserved_names: &'static [&'static str],

@@ -42,7 +42,6 @@ pub(super) const KEYS: DatabaseKeys = DatabaseKeys {
                       minutes (`m`), or `INF` for no limit. A first or shorter TTL on an existing \
                       database causes data loss, and requires `--consent`.",
     }],
-    has_pools: true,
     unsupported_options: &[],
     check: |_| Ok(()),
 };

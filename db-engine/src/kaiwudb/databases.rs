@@ -39,11 +39,7 @@ pub(super) const KEYS: DatabaseKeys = DatabaseKeys {
     reserved_names: &BUILT_IN,
     check_path: None,
     options: &[],
-    has_pools: false,
-    unsupported_options: &[(
-        "pools",
-        "remove the key. This database places its ranges itself, on all storage pools",
-    )],
+    unsupported_options: &[],
     check: |_| Ok(()),
 };
 

@@ -9,6 +9,7 @@ use crate::cluster::ClusterSpec;
 use crate::database_change::{DatabaseChange, DatabaseCondition};
 use crate::engine::{DiagnosisStep, MemberState, Topology, Unsupported, host};
 use crate::kaiwudb::dialect::StatusQueries;
+use crate::kaiwudb::pools;
 use crate::kaiwudb::queries::count;
 use crate::removal::{
     require_listed, require_others_running, require_peers_running, still_reachable,
@@ -144,5 +145,5 @@ fn check_enough_remain(
             "keep or add more storage members",
         ));
     }
-    Ok(())
+    pools::check_enough_remain(cluster, topology, address)
 }

@@ -184,8 +184,8 @@ pub struct StatusQueries {
     /// not enough: just after bootstrap it reports 0 under-replicated ranges, although some ranges
     /// have a single replica for a minute.
     pub replicas: QuerySpec,
-    /// The queries for the node of each store, and for the stores of each range. Only `status`
-    /// sends them.
+    /// The queries for the node of each store, and for the stores of each range. `status` sends
+    /// them. Other commands do so only if a database excludes a pool.
     pub placement: [QuerySpec; 2],
     /// The start of a query for the ranges on a node. The caller appends the node ID.
     pub ranges_on_node: &'static str,

@@ -16,7 +16,7 @@ use crate::engine::{MemberState, ResponseError, Topology, TopologyMember, host};
 use crate::kaiwudb::dialect::{KaiwudbDialect, StatusQueries, UpgradeMarks};
 use crate::kaiwudb::rpc::COLUMNS;
 use crate::kaiwudb::zones::Zone;
-use crate::kaiwudb::{commands, compute, databases, nodes, replicas, split};
+use crate::kaiwudb::{commands, compute, databases, nodes, pools, replicas, split};
 use crate::rows::Rows;
 use crate::statement::{Answer, QuerySpec, Statement};
 use crate::topology::Predecessor;
@@ -143,6 +143,7 @@ pub fn read(dialect: &KaiwudbDialect, answers: &[Answer]) -> Result<Topology, Re
         compute_members,
         localities,
         open_zones,
+        database_constraints: pools::read_constraints(&status.zones),
         leaderless: unavailable.into_iter().collect(),
         zone_replicas: wanted.max,
         default_replicas: wanted.default,

@@ -12,6 +12,9 @@ use crate::placement::replica_map::{ReplicaMap, ReportedReplica};
 use crate::rows::Rows;
 use crate::statement::Answer;
 
+/// The name of a range's database if the query does not report it.
+const ALL_DATABASES: &str = "all databases";
+
 /// Parses the responses to [`StatusQueries::placement`], in order.
 ///
 /// A range lists stores, whose IDs are allocated separately from node IDs. A store that belongs to
@@ -38,17 +41,18 @@ pub(super) fn read(
         topology.members.keys().map(|address| (address.clone(), MoveRole::Balanced)).collect();
     let mut replicas = Vec::new();
     let holders = ranges.column("replicas", store_ids)?;
-    for (group, stores) in ranges.column("range_id", id)?.into_iter().zip(holders) {
+    let databases = database_names(tables, &ranges)?;
+    let groups = ranges.column("range_id", id)?.into_iter().zip(databases);
+    for ((group, database), stores) in groups.zip(holders) {
         for store in stores {
             let member = by_store
                 .get(&store)
                 .map_or_else(|| format!("store {store}"), |address| (*address).clone());
             members.entry(member.clone()).or_insert(MoveRole::Frozen);
-            let (kind, database) = (RegionKind::Data, String::new());
             replicas.push(ReportedReplica {
                 group,
-                kind,
-                database,
+                kind: RegionKind::Data,
+                database: database.to_owned(),
                 member,
                 bytes: None,
                 is_leader: false,
@@ -57,6 +61,19 @@ pub(super) fn read(
     }
     ReplicaMap::new(members.into_iter().collect(), replicas)
         .map_err(|_| ranges.invalid_column("replicas"))
+}
+
+/// Returns the database of each range. The cluster's own ranges count as part of `system`.
+fn database_names<'a>(
+    tables: &StatusQueries,
+    ranges: &Rows<'a>,
+) -> Result<Vec<&'a str>, ResponseError> {
+    if !tables.placement[1].columns.contains(&"database_name") {
+        return Ok(vec![ALL_DATABASES; ranges.len()]);
+    }
+
+    let names = ranges.column("database_name", Value::as_str)?;
+    Ok(names.into_iter().map(|name| if name.is_empty() { "system" } else { name }).collect())
 }
 
 /// Parses a non-empty array such as `{1,2,4}`.

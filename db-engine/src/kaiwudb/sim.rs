@@ -8,6 +8,7 @@ mod census;
 mod databases;
 mod cli_output;
 mod localities;
+mod pools;
 mod process;
 mod ranges;
 mod statements;
@@ -66,6 +67,12 @@ pub struct KaiwudbSim {
     /// The zone in the `--locality` of each process that has one, by address.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     zones: BTreeMap<String, String>,
+    /// The pool in the `--attrs` of each process that has one, by address.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pools: BTreeMap<String, String>,
+    /// The range of each database whose zone has had constraints, by the database's name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    constrained: BTreeMap<String, pools::ConstrainedRange>,
     ranges: u64,
     /// The number of ranges with user data. Each has `bytes_each` bytes.
     #[serde(rename = "filled", default)]
@@ -145,6 +152,8 @@ impl KaiwudbSim {
             join_hosts: BTreeMap::new(),
             compute_nodes: BTreeSet::new(),
             zones: BTreeMap::new(),
+            pools: BTreeMap::new(),
+            constrained: BTreeMap::new(),
             ranges: INITIAL_RANGES,
             data_ranges: 0,
             bytes_each: 0,
@@ -294,6 +303,7 @@ impl KaiwudbSim {
         self.settings.clone_from(&observed.settings);
         self.password = (observed.login == Login::Declared).then(|| HIDDEN.to_owned());
         self.replicas = self.replicas.max(observed.default_replicas.into());
+        self.adopt_constraints(observed);
         let zones = self.dialect().built_in_zones(&self.version);
         let closed = zones.filter(|zone| !observed.open_zones.contains(*zone));
         self.closed_zones = closed.map(str::to_owned).collect();

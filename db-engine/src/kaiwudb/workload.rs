@@ -12,10 +12,12 @@ use crate::engine::{ClientAccess, ClientEndpoint};
 use crate::kaiwudb::Kaiwudb;
 use crate::kaiwudb::compute::LOCALITY;
 use crate::kaiwudb::dialect::{KaiwudbDialect, ServerBinary};
+use crate::kaiwudb::pools::ATTRIBUTE_PREFIX;
 use crate::kaiwudb::queries::NODE;
 use crate::process::ProcessKind;
 use crate::workload::{
-    EnvValue, PEERS_VARIABLE, PersistentDir, Port, Probe, ProbeCheck, VendorImage, Workload,
+    EnvValue, PEERS_VARIABLE, POOL_VARIABLE, PersistentDir, Port, Probe, ProbeCheck, VendorImage,
+    Workload,
 };
 
 /// The port for SQL and for traffic between nodes.
@@ -122,6 +124,9 @@ fn environment(
     if pool.role == Role::Compute {
         variables.push((program.locality_variable.to_owned(), EnvValue::Text(LOCALITY.to_owned())));
     }
+    if has_pool_attribute(cluster, pool) {
+        variables.push((POOL_VARIABLE.to_owned(), EnvValue::Text(pool.name.clone())));
+    }
     if !cluster.is_insecure {
         // The binary rejects group-readable keys, but Kubernetes makes them readable by the pod's
         // group.
@@ -165,7 +170,19 @@ fn command(
     let locality = pool.role == Role::Compute;
     let locality = locality.then(|| format!("--locality=$({})", program.locality_variable));
     let start = [program.path, "start"].map(str::to_owned).into_iter();
-    start.chain(begin).chain(brpc).chain(logs).chain(end).chain(locality).collect()
+    let mut command = Vec::from_iter(start.chain(begin).chain(brpc).chain(logs).chain(end));
+    command.extend(locality);
+
+    // A locality would make the database spread each range over the pools. An attribute does not.
+    if has_pool_attribute(cluster, pool) {
+        command.push(format!("--attrs={ATTRIBUTE_PREFIX}$({POOL_VARIABLE})"));
+    }
+    command
+}
+
+/// The attribute costs a restart, so only a cluster that uses `pools` gets it.
+fn has_pool_attribute(cluster: &ClusterSpec, pool: &PoolSpec) -> bool {
+    pool.role.stores_data() && cluster.databases.values().any(|database| !database.pools.is_empty())
 }
 
 /// The fixed `--join` addresses: the first three pods of the seed pool, derived from pod 0's address.

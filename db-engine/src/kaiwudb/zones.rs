@@ -1,6 +1,8 @@
 //! Parses zone configurations, which a dialect returns either as a target with YAML or as an
 //! `ALTER` statement.
 
+use std::collections::BTreeSet;
+
 use crate::engine::ResponseError;
 use crate::rows::Rows;
 
@@ -38,6 +40,17 @@ impl<'a> Zone<'a> {
             Some(rest.trim().trim_end_matches(',').trim_matches('\''))
         };
         self.config.lines().find_map(value)
+    }
+
+    /// Returns the words of the zone's `constraints`. Their YAML can be a list that continues on
+    /// indented lines, or a map.
+    pub(super) fn constraints(&self) -> BTreeSet<&'a str> {
+        let mut lines = self.config.lines().skip_while(|line| !line.starts_with("constraints:"));
+        let first = lines.next().and_then(|line| line.strip_prefix("constraints:"));
+        let lines = first.into_iter().chain(lines.take_while(|line| line.starts_with(' ')));
+
+        let words = lines.flat_map(|line| line.split(['[', ']', '{', '}', ',', ' ', '\'', '"']));
+        words.filter(|word| !word.is_empty()).collect()
     }
 
     /// The replica count, or `None` if the zone inherits it.

@@ -63,7 +63,6 @@ const DATABASE: DatabaseKeys = DatabaseKeys {
     reserved_names: &["information_schema", "performance_schema", "log", "audit"],
     check_path: None,
     options: &options::OPTIONS,
-    has_pools: true,
     unsupported_options: &options::UNSUPPORTED,
     check: options::check,
 };

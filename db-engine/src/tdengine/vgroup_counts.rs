@@ -15,9 +15,8 @@ pub(super) const RESHARD_FIX: &str = "declare a new database with its own `vgrou
 
 /// Returns the warnings for a topology that includes the members that a plan adds.
 pub(super) fn warnings(cluster: &ClusterSpec, topology: &Topology) -> Vec<String> {
-    let storing =
-        cluster.storage_members.iter().filter_map(|address| topology.members.get(address));
-    let storing = Vec::from_iter(storing);
+    let addresses = cluster.storage_pools.values().flatten();
+    let storing = Vec::from_iter(addresses.filter_map(|address| topology.members.get(address)));
 
     let mut warnings = small_defaults(cluster, topology, storing.len());
     warnings.extend(idle_members(cluster, topology, &storing));

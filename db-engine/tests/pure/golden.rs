@@ -21,7 +21,7 @@ pub(crate) fn cluster() -> ClusterSpec {
         settings: owned(&settings),
         voters: 0,
         compute_members: Vec::new(),
-        storage_members: Vec::new(),
+        storage_pools: [].into(),
         databases: BTreeMap::new(),
         seed_host: "control-0.plant-control.iot.svc.cluster.local".to_owned(),
         clients: Default::default(),
@@ -36,6 +36,7 @@ pub(crate) fn cluster() -> ClusterSpec {
 pub(crate) fn pool(role: Role) -> PoolSpec {
     let settings = [("wal_buffer_size_in_byte", "16777216"), ("x", "$(POD_NAME) costs 5$")];
     PoolSpec {
+        name: "data".to_owned(),
         role,
         domain: format!("plant-{role}.iot.svc.cluster.local"),
         memory_bytes: 8 << 30,

@@ -2,6 +2,7 @@
 
 mod bootstrap;
 mod placement;
+mod pools;
 mod rpc;
 mod settings;
 mod csv;
@@ -194,6 +195,7 @@ fn decommission_stalls_without_spare_node() {
 
 fn pool() -> PoolSpec {
     PoolSpec {
+        name: "data".to_owned(),
         role: Role::Mixed,
         domain: "power-data.plant.svc.cluster.local".to_owned(),
         memory_bytes: 8 << 30,

@@ -20,7 +20,7 @@ pub(crate) fn spec() -> ClusterSpec {
         settings: BTreeMap::new(),
         voters: 0,
         compute_members: Vec::new(),
-        storage_members: Vec::new(),
+        storage_pools: [].into(),
         databases: BTreeMap::new(),
         seed_host: "cn-0".to_owned(),
         clients: Default::default(),

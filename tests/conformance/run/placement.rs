@@ -80,7 +80,7 @@ impl Run<'_> {
 
         for (name, _) in cluster.databases.iter().filter(|(_, spec)| !spec.pools.is_empty()) {
             let holders = self.holders(name).await?;
-            let has_no_rows_yet = name == NEW_DATABASE && cluster.engine == EngineKind::Iotdb;
+            let has_no_rows_yet = name == NEW_DATABASE && cluster.engine != EngineKind::Tdengine;
             let is_missing = holders.is_empty() && !has_no_rows_yet;
             if is_missing || !holders.iter().all(|pod| pod.starts_with(&prefix)) {
                 return Err(format!("database {name} is on {holders:?}").into());
@@ -111,6 +111,14 @@ impl Run<'_> {
             let mut regions = cells(&regions[0], ["Database", "Type", "InternalAddress"])?;
             regions.retain(|[name, kind, _]| name == database && kind == "DataRegion");
             Vec::from_iter(regions.into_iter().map(|[.., address]| address))
+        } else if matches!(cluster.engine, EngineKind::Kaiwudb(_)) {
+            let query = Statement::read(format!(
+                "SELECT address FROM kwdb_internal.kv_node_status WHERE node_id IN (SELECT node_id \
+                 FROM kwdb_internal.kv_store_status WHERE store_id IN (SELECT unnest(replicas) \
+                 FROM kwdb_internal.ranges_no_leases WHERE database_name = '{database}'))"
+            ));
+            let nodes = client.run(&pod, &[query]).await?;
+            Vec::from_iter(cells(&nodes[0], ["address"])?.into_iter().map(|[address]| address))
         } else {
             let queries = ["ins_vnodes", "ins_dnodes"]
                 .map(|table| Statement::read(format!("SELECT * FROM information_schema.{table}")));

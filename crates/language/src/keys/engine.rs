@@ -161,7 +161,8 @@ const POOLS: Key = Key::new(
     "The storage pools that hold the database's data. An apply moves the data there while clients \
      write, and scale-out and scale-in keep it there. IoTDB creates new region groups on any \
      member, so they are misplaced until the next apply, or until an unattended run that allows \
-     `place-databases`. Only for IoTDB and TDengine.",
+     `place-databases`. In KaiwuDB, adding the first such key or removing the last one causes a \
+     rolling restart.",
 )
 .default("all storage pools")
 .example("[\"cold\"]");
@@ -193,7 +194,6 @@ pub(crate) fn database_keys(keys: &DatabaseKeys) -> Vec<Key> {
             "If `true`, tsinfra creates a relational database instead of a time-series database.";
         Key::new(name, ValueType::Bool, description).default("`false`").example("true")
     });
-    let pools = keys.has_pools.then_some(POOLS);
-    let own = [replicas, keep, groups, relational, pools].into_iter().flatten();
+    let own = [replicas, keep, groups, relational, Some(POOLS)].into_iter().flatten();
     own.chain(keys.options.iter().map(option_key)).collect()
 }

@@ -125,7 +125,7 @@ fn read_database(
         replicas: count(&keys.replicas).unwrap_or(inherited_replicas),
         groups: count(&keys.groups),
         is_relational: keys.relational.is_some_and(|key| table.flag(key)),
-        pools: if keys.has_pools { table.read("pools", read_pools) } else { BTreeSet::new() },
+        pools: table.read("pools", read_pools),
         ..DatabaseSpec::default()
     };
     let retention = keys.retention_key.and_then(|key| table.get(key));

@@ -3,7 +3,7 @@
 
 pub mod password;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use db_engine::cluster::{
     ClientProtocol, ClientSpec, ClusterSpec, Durability, PoolSpec, Role, ScaleOut,
@@ -54,6 +54,7 @@ pub fn pool_spec(stack: &Stack, cluster: &Cluster, pool: &Pool) -> PoolSpec {
     let metrics = exporter(cluster, pool).into_iter().flat_map(|exporter| exporter.settings);
     let metrics = metrics.map(|(name, value)| (name.to_owned(), value));
     PoolSpec {
+        name: pool.name.clone(),
         role: pool.role,
         domain: domain(stack, cluster, pool),
         memory_bytes: pool.memory.bytes(),
@@ -74,8 +75,8 @@ pub fn spec(stack: &Stack, cluster: &Cluster) -> ClusterSpec {
         data_replication: cluster.data_replication,
         settings: cluster.settings.clone(),
         voters: cluster.voters,
-        compute_members: members_with_role(stack, cluster, |role| role == Role::Compute),
-        storage_members: members_with_role(stack, cluster, Role::stores_data),
+        compute_members: compute_members(stack, cluster),
+        storage_pools: storage_pools(stack, cluster),
         databases: cluster.databases.clone(),
         split_for: split_targets(stack, cluster),
         seed_host: address(stack, &stack.names.set_name(&cluster.name, seed), 0),
@@ -95,9 +96,14 @@ pub fn has_replication(cluster: &Cluster) -> bool {
     driver(cluster.engine).info().replication.is_some()
 }
 
-fn members_with_role(stack: &Stack, cluster: &Cluster, is_wanted: fn(Role) -> bool) -> Vec<String> {
-    let pools = cluster.pools.values().filter(|pool| is_wanted(pool.role));
+fn compute_members(stack: &Stack, cluster: &Cluster) -> Vec<String> {
+    let pools = cluster.pools.values().filter(|pool| pool.role == Role::Compute);
     pools.flat_map(|pool| addresses(stack, cluster, pool)).collect()
+}
+
+fn storage_pools(stack: &Stack, cluster: &Cluster) -> BTreeMap<String, Vec<String>> {
+    let pools = cluster.pools.values().filter(|pool| pool.role.stores_data());
+    pools.map(|pool| (pool.name.clone(), Vec::from_iter(addresses(stack, cluster, pool)))).collect()
 }
 
 /// Returns the addresses of the storage members in pools with `scale_out = "split"`.

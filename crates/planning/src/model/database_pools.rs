@@ -6,7 +6,7 @@ use db_engine::engine::host;
 use db_engine::placement::layout::Layout;
 use db_engine::placement::replica_map::ReplicaMap;
 use tsinfra_model::observed::{Observed, ReplicaMapView};
-use tsinfra_model::wording::{bytes, count, summarize_names};
+use tsinfra_model::wording::{bytes, count, quoted_names, summarize_names};
 
 use super::cluster::ClusterModel;
 use super::pool::PoolModel;
@@ -43,10 +43,9 @@ impl<'a> ClusterModel<'a> {
 
     /// Names the pools of a database for a message, such as ``pool `cold` ``.
     pub fn describe_pools(&self, database: &str) -> String {
-        let names = self.pools_for(database).map(|pool| format!("`{}`", pool.address.name()));
-        let names = Vec::from_iter(names);
+        let names = Vec::from_iter(self.pools_for(database).map(|pool| pool.address.name()));
         let noun = if names.len() == 1 { "pool" } else { "pools" };
-        format!("{noun} {}", summarize_names(&Vec::from_iter(names.iter().map(String::as_str))))
+        format!("{noun} {}", quoted_names(names))
     }
 
     /// True if no apply has placed a database on the pools that the stack now lists. Until then,

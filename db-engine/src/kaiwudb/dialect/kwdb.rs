@@ -72,5 +72,15 @@ pub const TABLES: StatusQueries = StatusQueries {
                ORDER BY object_name",
         columns: &["object_name", "statement"],
     },
-    ..tables!("kwdb_internal", "")
+    placement: [
+        SHARED_TABLES.placement[0],
+        QuerySpec {
+            text: "SELECT range_id, replicas, database_name FROM kwdb_internal.ranges_no_leases \
+                   ORDER BY range_id",
+            columns: &["range_id", "replicas", "database_name"],
+        },
+    ],
+    ..SHARED_TABLES
 };
+
+const SHARED_TABLES: StatusQueries = tables!("kwdb_internal", "");

@@ -27,7 +27,21 @@ pub(super) fn take(sim: &KaiwudbSim) -> Census {
         0 | 1 => sim.has_quorum(),
         _ => sim.placement().iter().all(has_quorum),
     };
-    let groups = [(0, GroupCensus { database: None, accepts_writes, replicas })].into();
+    let mut groups =
+        BTreeMap::from([(0, GroupCensus { database: None, accepts_writes, replicas })]);
+
+    for (group, (database, range)) in (1..).zip(&sim.constrained) {
+        let mut replicas = BTreeMap::new();
+        for (id, node) in sim.nodes.iter().filter(|(id, _)| range.holders.contains(id)) {
+            let (pod, is_complete) =
+                (host(&node.address).to_owned(), node.lag != Some(FollowerFault::Stuck));
+            replicas.insert(*id, ReplicaCensus { pod, bytes: 0, is_complete });
+        }
+        groups.insert(
+            group,
+            GroupCensus { database: Some(database.clone()), accepts_writes, replicas },
+        );
+    }
     Census { voters: Vec::new(), is_available: accepts_writes, groups, lost_rows: 0 }
 }
 

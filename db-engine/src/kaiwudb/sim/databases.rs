@@ -1,4 +1,4 @@
-//! The databases of a simulated KaiwuDB cluster. They receive no writes, so they have no ranges.
+//! The databases of a simulated KaiwuDB cluster. They receive no writes.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,9 @@ use serde_json::{Value, json};
 use super::KaiwudbSim;
 use super::statements::syntax_error;
 use crate::engine::ObservedDatabase;
+use crate::kaiwudb::compute::UNCONSTRAINED;
 use crate::kaiwudb::databases::{BUILT_IN, MINUTES_PER_DAY};
+use crate::kaiwudb::pools;
 use crate::statement::{Answer, sqlstate};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -86,6 +88,22 @@ impl KaiwudbSim {
         Answer::Accepted
     }
 
+    /// Gives a database constraints such as `[-role=compute, -pool-hot]`.
+    pub(super) fn constrain_database(&mut self, name: &str, constraints: &str) -> Answer {
+        if !self.databases.contains_key(name) {
+            return missing(name);
+        }
+
+        let excluded = constraints.split(['[', ']', ',', ' ']).filter_map(pools::excluded_pool);
+        self.exclude_pools(name, excluded.map(str::to_owned).collect());
+        Answer::Accepted
+    }
+
+    pub(super) fn replicas_of(&self, name: &str) -> usize {
+        let own = self.databases.get(name).and_then(|database| database.replicas);
+        own.map_or(self.replicas, u64::from) as usize
+    }
+
     /// The name and `CREATE` statement of each database, including the built-in ones.
     pub(super) fn listed_databases(&self) -> Vec<Vec<Value>> {
         let built_in =
@@ -105,12 +123,17 @@ impl KaiwudbSim {
 
     /// The zone query's result rows for the databases that have their own zone configuration.
     pub(super) fn database_zones(&self) -> Vec<Vec<Value>> {
-        let with_zone =
-            self.databases.iter().filter_map(|(name, database)| Some((name, database.replicas?)));
-        let row = |(name, replicas): (&String, u32)| {
-            self.zone(&format!("DATABASE {name}"), u64::from(replicas), "[]")
-        };
-        with_zone.map(row).collect()
+        let mut rows = Vec::new();
+        for (name, database) in &self.databases {
+            let constraints = match self.constrained.get(name) {
+                Some(range) => pools::constraint_list(&range.excluded),
+                None if database.replicas.is_some() => UNCONSTRAINED.to_owned(),
+                None => continue,
+            };
+            let replicas = self.replicas_of(name) as u64;
+            rows.push(self.zone(&format!("DATABASE {name}"), replicas, &constraints));
+        }
+        rows
     }
 }
 

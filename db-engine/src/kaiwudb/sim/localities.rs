@@ -39,13 +39,25 @@ impl KaiwudbSim {
         room
     }
 
-    /// Rows of range IDs and store IDs.
-    pub(super) fn range_holders(&self) -> Vec<Vec<Value>> {
-        let row = |(id, holders): (u64, Vec<i64>)| {
+    /// Rows of range IDs, store IDs and, if `has_databases`, database names.
+    pub(super) fn range_holders(&self, has_databases: bool) -> Vec<Vec<Value>> {
+        // The ranges of `tsinfra load` come last, and belong to no declared database.
+        let system_ranges = self.ranges - self.data_ranges;
+        let counted = (0..).zip(self.placement()).map(|(index, holders)| {
+            (if index < system_ranges { "" } else { "defaultdb" }, holders)
+        });
+        let constrained = self.constrained.iter().map(|(database, range)| {
+            (database.as_str(), Vec::from_iter(range.holders.iter().copied()))
+        });
+
+        let mut rows = Vec::new();
+        for (id, (database, holders)) in (1_u64..).zip(counted.chain(constrained)) {
             let stores = Vec::from_iter(holders.iter().map(i64::to_string)).join(",");
-            vec![json!(id.to_string()), json!(format!("{{{stores}}}"))]
-        };
-        (1..).zip(self.placement()).map(row).collect()
+            let mut row = vec![json!(id.to_string()), json!(format!("{{{stores}}}"))];
+            row.extend(has_databases.then(|| json!(database)));
+            rows.push(row);
+        }
+        rows
     }
 
     /// The nodes of each range, in agreement with the nodes' replica counts. Each range goes

@@ -12,7 +12,7 @@ use crate::placement::replica_map::{Load, LoadError};
 use crate::process::{DatabaseProcess, Simulation};
 use crate::statement::{Answer, Statement};
 use crate::topology::{host, strip_port};
-use crate::workload::{NODE_VARIABLE, NODE_ZONES_VARIABLE, ZONE_VARIABLE};
+use crate::workload::{NODE_VARIABLE, NODE_ZONES_VARIABLE, POOL_VARIABLE, ZONE_VARIABLE};
 
 impl Simulation for KaiwudbSim {
     fn adopt_topology(&mut self, observed: &Topology, now_ms: u64) {
@@ -43,6 +43,10 @@ impl Simulation for KaiwudbSim {
         match zone {
             "" => self.zones.remove(&process.address),
             zone => self.zones.insert(process.address.clone(), zone.to_owned()),
+        };
+        match process.value(POOL_VARIABLE) {
+            "" => self.pools.remove(&process.address),
+            pool => self.pools.insert(process.address.clone(), pool.to_owned()),
         };
         if let Some(join) = process.argument("--join=") {
             let hosts = join.split(',').map(|endpoint| host(strip_port(endpoint)).to_owned());

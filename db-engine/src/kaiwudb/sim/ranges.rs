@@ -166,6 +166,10 @@ impl KaiwudbSim {
 
     /// Moves or creates one replica. Returns false if there was nothing to do.
     fn move_one(&mut self) -> bool {
+        if self.has_quorum_to_move_constrained() && self.move_constrained_replica() {
+            return true;
+        }
+
         let held: u64 = self.nodes.values().map(|node| node.replicas).sum();
         let is_missing = held < self.ranges * self.effective_replicas();
         let next = if is_missing {
@@ -179,7 +183,16 @@ impl KaiwudbSim {
         true
     }
 
-    fn is_target(&self, node: &SimulatedNode) -> bool {
+    fn has_quorum_to_move_constrained(&self) -> bool {
+        !self.constrained.is_empty() && self.has_quorum()
+    }
+
+    /// True if the database moves all replicas off a node.
+    pub(super) fn is_draining(&self, node: &SimulatedNode) -> bool {
+        node.is_decommissioning || self.is_compute_only(node) || self.is_dead(node)
+    }
+
+    pub(super) fn is_target(&self, node: &SimulatedNode) -> bool {
         node.accepts_replicas() && !self.is_compute_only(node)
     }
 
@@ -213,17 +226,15 @@ impl KaiwudbSim {
         let from = |id: &i64, node: &SimulatedNode| {
             Some(RangeMove { source: Some(*id), target: self.target_for(Some(node))? })
         };
-        let is_draining = |node: &SimulatedNode| {
-            node.replicas > 0
-                && (node.is_decommissioning || self.is_compute_only(node) || self.is_dead(node))
-        };
         // A dead node comes last, so that it blocks no decommission if its zone has no other node.
-        let draining = self.nodes.iter().filter(|(_, node)| is_draining(node));
+        let draining =
+            self.nodes.iter().filter(|(_, node)| node.replicas > 0 && self.is_draining(node));
         if let Some((id, node)) = draining.min_by_key(|(_, node)| self.is_dead(node)) {
             // Observed: if fewer nodes would remain than a range has replicas, the decommission
             // stalls silently.
             let remaining = self.nodes.values().filter(|node| self.is_target(node)).count() as u64;
-            return from(id, node).filter(|_| remaining >= self.replicas);
+            let is_held = node.replicas == 1 && self.holds_constrained_replica(*id);
+            return from(id, node).filter(|_| remaining >= self.replicas && !is_held);
         }
         if !self
             .nodes

@@ -3,7 +3,7 @@
 use super::super::commands::{LIVENESS_PROBE, NO_WAIT};
 use super::super::compute::{EXCLUDE_COMPUTE, UNCONSTRAINED};
 use super::super::queries::WAITS_FOR_INIT;
-use super::super::{databases, settings};
+use super::super::{databases, pools, settings};
 use super::{JOIN_MS, KaiwudbSim, cli_output, tables};
 use crate::statement::{Answer, Statement, sqlstate};
 
@@ -107,6 +107,12 @@ impl KaiwudbSim {
     /// Simulates `ALTER ... CONFIGURE ZONE` for the replica count, the range size or the
     /// compute-node constraint.
     fn configure(&mut self, text: &str) -> Answer {
+        if let Some((target, constraints)) = text.split_once(pools::CLAUSE)
+            && let Some(name) = target.strip_prefix("ALTER DATABASE \"")
+        {
+            return self.constrain_database(name.trim_end_matches('"'), constraints);
+        }
+
         let index = text.find(" CONFIGURE ZONE ").unwrap_or(text.len());
         let (zone, clause) = text.split_at(index);
         let Some(zone) = zone.strip_prefix("ALTER ") else { return syntax_error() };

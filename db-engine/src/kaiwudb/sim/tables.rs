@@ -50,7 +50,9 @@ pub(super) fn table(sim: &KaiwudbSim, text: &str, now_ms: u64) -> Option<ResultT
         _ if show == tables.placement[0] => {
             sim.nodes.keys().map(|id| vec![json!(id.to_string()); 2]).collect()
         }
-        _ if show == tables.placement[1] => sim.range_holders(),
+        _ if show == tables.placement[1] => {
+            sim.range_holders(show.columns.contains(&"database_name"))
+        }
         // The simulator has no upgrade marks.
         _ => sim.nodes.keys().map(|id| vec![json!(id.to_string()), json!("f")]).collect(),
     };

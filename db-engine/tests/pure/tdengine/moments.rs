@@ -24,7 +24,7 @@ pub(crate) fn spec() -> ClusterSpec {
         settings: [].into(),
         voters: 3,
         compute_members: Vec::new(),
-        storage_members: Vec::new(),
+        storage_pools: [].into(),
         databases: [].into(),
         seed_host: td(0),
         clients: Default::default(),

@@ -14,6 +14,7 @@ use crate::golden::{assert_golden, owned, render_workload};
 
 fn pool(role: Role, settings: &[(&str, &str)]) -> PoolSpec {
     PoolSpec {
+        name: "data".to_owned(),
         role,
         domain: "taosd.tsdb.svc.cluster.local".to_owned(),
         memory_bytes: 8 << 30,

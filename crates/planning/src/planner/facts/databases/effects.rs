@@ -9,7 +9,7 @@ use db_engine::engine::Rebalancing;
 use db_engine::engine::Topology;
 use db_engine::engine::database_option::ttl_ms;
 use db_engine::topology::is_majority;
-use db_engine::workload::ZONE_VARIABLE;
+use db_engine::workload::{POOL_VARIABLE, ZONE_VARIABLE};
 use tsinfra_model::k8s::object::{LABEL_DOMAIN, ObjectKey};
 use tsinfra_model::k8s::views::PodView;
 use tsinfra_model::observed::LiveObject;
@@ -77,7 +77,13 @@ pub fn of_statement(
         {
             Effect::HARMLESS
         }
+        DatabaseCondition::PoolsExcluded { database, .. }
+            if !topology.databases.contains_key(database) =>
+        {
+            Effect::HARMLESS
+        }
         DatabaseCondition::ReplicasOn { .. }
+        | DatabaseCondition::PoolsExcluded { .. }
         | DatabaseCondition::EmptyComputeNode { .. }
         | DatabaseCondition::NoPlacementConstraint
         | DatabaseCondition::SplitSize { .. }
@@ -134,8 +140,13 @@ pub fn of_leader_restart(
     of_restart(cluster, pool, address)
 }
 
-/// A database moves replicas when a restart adds or removes a member's zone locality, or lets a
-/// compute member store data.
+/// True if a pod tells its database which pool it belongs to.
+fn reports_pool(pod: PodView<'_>) -> bool {
+    pod.main_container().and_then(|main| main.variable(POOL_VARIABLE)).is_some()
+}
+
+/// A database moves replicas when a restart adds or removes a member's zone locality or its excluded
+/// pool, or lets a compute member store data.
 pub fn moves_after_restart(
     cluster: &ClusterModel<'_>,
     pool: &PoolModel<'_>,
@@ -151,7 +162,10 @@ pub fn moves_after_restart(
     // A pod can have the variable and still lack a zone, if its node was not recorded yet.
     let has_zone = knows_zone(pod.as_pod())
         && cluster.topology.is_some_and(|topology| topology.has_zone(address));
-    if has_zone == knows_zone(pool.template()) && !changes_role {
+    let changes_pool = cluster.topology.is_some_and(Topology::has_excluded_pools)
+        && reports_pool(pod.as_pod()) != reports_pool(pool.template());
+
+    if has_zone == knows_zone(pool.template()) && !changes_role && !changes_pool {
         MovedData::None
     } else {
         MovedData::UnknownAmount

@@ -10,7 +10,7 @@ use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::stack::Repair;
 use tsinfra_model::stack::nearest::nearest;
-use tsinfra_model::wording::{count, summarize_names};
+use tsinfra_model::wording::{count, quoted_names, summarize_names};
 
 use super::colocation::{Colocation, ColocationCause, domain_name};
 use crate::model::cluster::ClusterModel;
@@ -49,8 +49,32 @@ pub fn check(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
 
     check_domains(input, cluster, &changed, &mut found);
     warn_of_misspelling(input, cluster, &changed, &mut found);
-    note_new_groups(input, cluster, &changed, &mut found);
+    match cluster.engine.info().rebalancing {
+        Rebalancing::Planned => note_new_groups(input, cluster, &changed, &mut found),
+        Rebalancing::Automatic => warn_of_unknown_size(cluster, &changed, &mut found),
+    }
     found
+}
+
+/// KaiwuDB reports no size on disk for a database.
+fn warn_of_unknown_size(cluster: &ClusterModel<'_>, databases: &[&str], found: &mut Findings) {
+    let Some(topology) = cluster.topology else { return };
+
+    for database in databases.iter().filter(|name| topology.databases.contains_key(**name)) {
+        let text = format!(
+            "tsinfra cannot check that database `{database}` fits into {}, because {} does not \
+             report its size on disk. Compare the volumes in `tsinfra status STACK` first.",
+            cluster.describe_pools(database),
+            cluster.declared.engine.title()
+        );
+        found.warn_for(cluster.sets(), text);
+    }
+}
+
+fn existing_databases<'a>(input: &PlanInput<'a>, cluster: &ClusterModel<'a>) -> BTreeSet<&'a str> {
+    let with_replicas = known_replicas(input.observed, cluster.name).into_iter();
+    let listed = cluster.topology.into_iter().flat_map(|topology| topology.databases.keys());
+    with_replicas.flat_map(|map| &map.databases).chain(listed).map(String::as_str).collect()
 }
 
 /// The table of a misspelled database creates that database, and leaves the intended one in place.
@@ -60,14 +84,12 @@ fn warn_of_misspelling(
     databases: &[&str],
     found: &mut Findings,
 ) {
-    let Some(map) = known_replicas(input.observed, cluster.name) else { return };
-    let undeclared = map.databases.iter().map(String::as_str);
+    let existing = existing_databases(input, cluster);
+    let undeclared = existing.iter().copied();
     let undeclared = undeclared.filter(|name| !cluster.declared.databases.contains_key(*name));
 
-    for name in databases {
-        let exists = cluster.topology.is_some_and(|seen| seen.databases.contains_key(*name))
-            || map.databases.iter().any(|other| other == name);
-        if let Some(similar) = nearest(name, undeclared.clone()).filter(|_| !exists) {
+    for name in databases.iter().filter(|name| !existing.contains(**name)) {
+        if let Some(similar) = nearest(name, undeclared.clone()) {
             let text = format!(
                 "database `{name}` does not exist, so this plan creates it. To move the existing \
                  database `{similar}` instead, correct the name."
@@ -152,7 +174,7 @@ fn note_new_groups(
              its `pools` until {until}",
             cluster.declared.engine.title(),
             info.terms.group,
-            quoted(databases.iter().copied()),
+            quoted_names(databases.iter().copied()),
         ),
     );
 }
@@ -164,9 +186,8 @@ fn note_other_databases(input: &PlanInput<'_>, cluster: &ClusterModel<'_>, found
         return;
     }
 
-    let existing = known_replicas(input.observed, cluster.name).into_iter();
-    let names = existing.flat_map(|map| &map.databases).chain(cluster.declared.databases.keys());
-    let mut others = BTreeSet::from_iter(names.map(String::as_str));
+    let mut others = existing_databases(input, cluster);
+    others.extend(cluster.declared.databases.keys().map(String::as_str));
     for (name, _) in cluster.database_pools() {
         others.remove(name.as_str());
     }
@@ -180,26 +201,14 @@ fn note_other_databases(input: &PlanInput<'_>, cluster: &ClusterModel<'_>, found
     }));
     let pools = summarize_names(&Vec::from_iter(pools.iter().map(String::as_str)));
 
-    let text = match cluster.engine.info().rebalancing {
-        Rebalancing::Automatic => {
-            format!("Every database of {} uses all of its storage pools: {pools}.", cluster.address)
-        }
-        Rebalancing::Planned => {
-            let examples = match others.len() {
-                0 => String::new(),
-                _ => format!(" That applies to {}.", quoted(others.into_iter())),
-            };
-            format!(
-                "A database without `pools` can use every storage pool of {0}: {pools}.{examples} \
-                 To choose its pools, set `pools` in [{0}.database.NAME].",
-                cluster.address
-            )
-        }
+    let examples = match others.len() {
+        0 => String::new(),
+        _ => format!(" That applies to {}.", quoted_names(others)),
     };
+    let text = format!(
+        "A database without `pools` can use every storage pool of {0}: {pools}.{examples} To \
+         choose its pools, set `pools` in [{0}.database.NAME].",
+        cluster.address
+    );
     found.note_for(cluster.sets(), text);
-}
-
-pub fn quoted<'a>(names: impl Iterator<Item = &'a str>) -> String {
-    let names = Vec::from_iter(names.map(|name| format!("`{name}`")));
-    summarize_names(&Vec::from_iter(names.iter().map(String::as_str)))
 }

@@ -3,9 +3,8 @@
 use db_engine::placement::layout::Layout;
 use db_engine::placement::relocate::RelocationFailure;
 use tsinfra_model::plan::rule::Rule;
-use tsinfra_model::wording::{bytes, capitalized};
+use tsinfra_model::wording::{bytes, capitalized, quoted_names};
 
-use super::database_pools::quoted;
 use crate::model::data_volume::{DataVolume, FILL_PERCENT};
 use crate::planner::facts::databases::regions::RegionContext;
 use crate::planner::facts::databases::regions::replica_limits::over_limit;
@@ -47,7 +46,7 @@ pub fn check_space(
     let reason = format!(
         "not enough free space for {} in {}: {} must move, and the volumes ({}) have {} left \
          until they are {FILL_PERCENT}% full{whole_replicas}",
-        quoted(databases.iter().copied()),
+        quoted_names(databases.iter().copied()),
         cluster.describe_pools(first),
         bytes(needed),
         bytes(size),
@@ -72,7 +71,7 @@ pub fn check_replica_limits(regions: &RegionContext<'_>, planned: &PlannedMoves)
         let databases = regions.database_names(layout, moves.iter().map(|one| one.group));
         let reason = format!(
             "the `pools` of {} are too small: {}",
-            quoted(databases.into_iter()),
+            quoted_names(databases.into_iter()),
             limit.problem()
         );
         found.block(&regions.cluster.address, Rule::Placement, reason, limit.help());

@@ -14,6 +14,7 @@ use db_engine::statement::HIDDEN;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::plan::effect::Protection;
 use tsinfra_model::plan::step::{Action, Expect, Step, StepId, StepName, Until};
+use tsinfra_model::stack::Repair;
 
 use crate::desired::members;
 use crate::desired::services;
@@ -158,11 +159,22 @@ fn in_sequence(
         after = waits::wait_idle(plan, cluster, "", IDLE_TIMEOUT_SECONDS, after);
     }
     for change in changes {
-        let change_name = change.name.clone();
+        let (change_name, repair) = (change.name.clone(), repair_of(cluster, &change));
         let Some(step) = step(input, cluster, pool, change, after.clone()) else { continue };
-        after = [plan.add_statement(cluster.name, &change_name, step)].into();
+        after =
+            [plan.as_repair(repair, |plan| plan.add_statement(cluster.name, &change_name, step))]
+                .into();
     }
     after
+}
+
+/// A statement that repeats a database's constraints only waits for misplaced replicas to move.
+fn repair_of(cluster: &ClusterModel<'_>, change: &DatabaseChange) -> Option<Repair> {
+    let DatabaseCondition::PoolsExcluded { database, pools, .. } = &change.condition else {
+        return None;
+    };
+    let current = cluster.topology?.database_constraints.get(database)?;
+    (current.excluded == *pools).then_some(Repair::PlaceDatabases)
 }
 
 /// Builds the step that applies a database change to its member, or else to `pool`. `None` if a pod

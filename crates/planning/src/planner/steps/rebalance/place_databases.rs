@@ -4,11 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use db_engine::database_change::DatabaseCondition;
+use db_engine::engine::Rebalancing;
 use db_engine::placement::layout::{Layout, MoveRole};
 use db_engine::placement::relocate::relocate;
 use tsinfra_model::backup::task::BackupTask;
 use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::step::{Step, Until};
+use tsinfra_model::wording::quoted_names;
 
 use crate::model::cluster::ClusterModel;
 use crate::planner::draft::PlanDraft;
@@ -16,7 +18,6 @@ use crate::planner::facts::databases::regions::RegionContext;
 use crate::planner::facts::databases::regions::shares::{PlannedMoves, balance_goal};
 use crate::planner::input::PlanInput;
 use crate::planner::rules::databases::colocation::{Colocation, ColocationCause};
-use crate::planner::rules::databases::database_pools::quoted;
 use crate::planner::rules::databases::pool_capacity;
 use crate::planner::steps::databases::change_database::with_new_replica_count;
 use crate::planner::steps::rebalance::move_regions::{MoveDelay, runnable_moves};
@@ -63,15 +64,17 @@ pub fn plan_moves(
             is_waiting = true;
         }
     }
-    if plan.findings.is_refused() {
+    if is_refused(plan, cluster) {
         return DatabasePlacement::Deferred;
     }
     if relocation.outcome.moves.is_empty() && !is_waiting {
         return DatabasePlacement::Unchanged;
     }
 
-    let prefix =
-        format!("The data of {} cannot move to its `pools` yet", quoted(misplaced.iter().copied()));
+    let prefix = format!(
+        "The data of {} cannot move to its `pools` yet",
+        quoted_names(misplaced.iter().copied())
+    );
     if let Some(delay) = MoveDelay::find(input, plan, cluster) {
         match delay {
             MoveDelay::OtherChanges => plan.findings.follow_up(cluster.sets()),
@@ -91,7 +94,7 @@ pub fn plan_moves(
         let losses = planned.separation_losses(regions.locations);
         plan.findings.merge(Colocation::new(cluster, &losses, cause).require_consent(input));
         plan.findings.merge(pool_capacity::check_replica_limits(regions, &planned));
-        if plan.findings.is_refused() {
+        if is_refused(plan, cluster) {
             return DatabasePlacement::Deferred;
         }
     }
@@ -100,6 +103,15 @@ pub fn plan_moves(
         Some(planned) => DatabasePlacement::Moves(Box::new(planned)),
         None => DatabasePlacement::Unchanged,
     }
+}
+
+/// The refusal of another cluster must not hide this cluster's moves, or its own refusals.
+fn is_refused(plan: &PlanDraft, cluster: &ClusterModel<'_>) -> bool {
+    let own = cluster.address.to_string();
+    plan.findings.refusals.iter().any(|refusal| {
+        let rest = refusal.address.strip_prefix(&own);
+        rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+    })
 }
 
 /// The moves follow all other changes, so they find the final members and the expanded volumes.
@@ -162,7 +174,7 @@ fn note_misplacement(
     let problem = format!(
         "{} chooses the members for the new replicas of {}, and ignores `pools`.",
         cluster.declared.engine.title(),
-        quoted(affected.into_iter())
+        quoted_names(affected.into_iter())
     );
     match input.operation {
         Operation::Apply => plan.findings.defer_for(
@@ -184,6 +196,11 @@ fn may_misplace(cluster: &ClusterModel<'_>, step: &Step, database: &str) -> bool
     if let Some(action) = step.action.backup() {
         let BackupTask::Select { part, .. } = &action.task else { return false };
         return part.as_ref().is_none_or(|part| part.target == database);
+    }
+
+    // Such a database keeps the replicas on their pools itself, once it has the constraints.
+    if cluster.engine.info().rebalancing == Rebalancing::Automatic {
+        return false;
     }
 
     match &step.until {
