@@ -137,6 +137,13 @@ impl Protocol for Kaiwudb {
         statement.text != info::INIT
     }
 
+    /// A schema change can outlast the timeout just after a node has restarted. KWDB 3.2.1 then
+    /// reports the canceled request under the code for internal errors.
+    fn is_canceled(&self, code: i64, message: &str) -> bool {
+        code == sqlstate("57014")
+            || code == sqlstate("XXUUU") && message.ends_with("context canceled")
+    }
+
     fn is_uninitialized_error(&self, message: &str) -> bool {
         message.contains(queries::WAITS_FOR_INIT)
     }

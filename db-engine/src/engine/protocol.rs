@@ -21,6 +21,12 @@ pub trait Protocol: HasEngineInfo {
         false
     }
 
+    /// True if the server stopped a change at the session's timeout. The change may have taken
+    /// effect, so only a caller that checks its result first may repeat it.
+    fn is_canceled(&self, _code: i64, _message: &str) -> bool {
+        false
+    }
+
     /// True if a query fails with this code only while its region group elects a leader or moves.
     fn is_leader_change(&self, _code: i64) -> bool {
         false

@@ -82,7 +82,11 @@ fn change_result(
     answer: Answer,
 ) -> Result<StepOutput, WriteError> {
     let is_transient = match &answer {
-        Answer::Refused { code, message } => driver(engine).is_transient_error(*code, message),
+        // A step checks its condition before it repeats a statement.
+        Answer::Refused { code, message } => {
+            let engine = driver(engine);
+            engine.is_transient_error(*code, message) || engine.is_canceled(*code, message)
+        }
         Answer::Accepted | Answer::ResultTable(_) => false,
     };
     let refused = if is_transient { WriteError::Busy } else { WriteError::Denied };
@@ -281,6 +285,23 @@ mod tests {
             assert!(
                 matches!(silent.err(), Some(QueryError::Member(why)) if why.message.contains("no response"))
             );
+        }
+    }
+
+    /// The first message is from KWDB 3.2.1, just after a rolling restart.
+    #[test]
+    fn retries_a_change_that_the_server_canceled() {
+        let engine = EngineKind::Kaiwudb(db_engine::cluster::KaiwudbVariant::Kwdb);
+        for (state, message, is_retried) in [
+            ("XXUUU", "aborted during DistSender.Send: context canceled", true),
+            ("57014", "query execution canceled due to statement timeout", true),
+            ("XXUUU", "unknown cluster setting 'x'", false),
+        ] {
+            let (code, message) = (db_engine::statement::sqlstate(state), message.to_owned());
+            let create = Statement::change("CREATE TS DATABASE \"archive\"");
+
+            let result = change_result(engine, &create, Answer::Refused { code, message });
+            assert_eq!(matches!(result, Err(WriteError::Busy(_))), is_retried, "{state}");
         }
     }
 
