@@ -290,6 +290,7 @@ fn drained_volume_is_a_deletion_but_no_data_loss() {
         exits_with(dir, "plan --html plan.html --allow updates,moves-data,deletes-object", 2);
     let html = fs::read_to_string(dir.join("plan.html")).unwrap();
     assert!(text.contains("drained first") && text.contains("deletes-data"), "{text}");
+    assert!(html.contains("to delete, drained first") && !html.contains("of data to delete"));
     assert!(!(text + &html).to_lowercase().contains("data loss"));
 }
 

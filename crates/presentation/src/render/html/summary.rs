@@ -103,6 +103,9 @@ fn totals(plan: &Plan) -> Markup {
         if verb == "move" && plan.has_uncertain_moves && !is_some {
             return ("unknown".to_owned(), "of data to move".to_owned(), is_some, class);
         }
+        if verb == "delete" && is_some && !total.loses_data() {
+            return (value, format!("to delete, drained first{mark}"), is_some, class);
+        }
         (value, format!("of data to {verb}{mark}"), is_some, class)
     };
     let data = [
