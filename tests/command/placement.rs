@@ -329,6 +329,42 @@ fn kaiwudb_database_stays_on_its_pool_through_a_scale_out_and_a_scale_in() {
     }
 }
 
+#[test]
+fn lost_kaiwudb_replica_is_not_reported_as_misplaced() {
+    let folder = kaiwudb_with_archive();
+    let dir = folder.path();
+    for object in ["PersistentVolumeClaim/kiln/data-db-cold-1", "Pod/kiln/db-cold-1"] {
+        assert!(run(dir, &["sandbox", "delete", object]).status.success());
+    }
+
+    let status: Value = serde_json::from_str(&in_sandbox(dir, "status --json", 0)).expect("JSON");
+    assert_eq!(status["clusters"]["db"]["misplaced"], serde_json::json!({}));
+
+    in_sandbox(dir, "replace db-cold-1 --auto-approve", 0);
+    in_sandbox(dir, "apply --auto-approve", 0);
+    assert_archive_is_only_on(dir, "cold");
+}
+
+#[test]
+fn second_kaiwudb_pool_gets_a_warning_unless_it_has_its_own_nodes() {
+    let folder = folder();
+    let dir = folder.path();
+    fs::write(dir.join("stack.toml"), [TIERS, KAIWUDB, HOT].concat()).expect("written");
+    let warns =
+        || unwrap_lines(&in_sandbox(dir, "plan", 0)).contains("can share a Kubernetes node");
+    assert!(!warns());
+
+    add_cold_pool(dir, "1Ti");
+    assert!(warns());
+
+    for (role, zone) in [("mixed", "a"), ("storage", "b")] {
+        let selector =
+            format!("pod.node_selector.\"topology.kubernetes.io/zone\" = \"zone-{zone}\"");
+        edit_stack(dir, &format!("role = \"{role}\""), &format!("role = \"{role}\", {selector}"));
+    }
+    assert!(!warns());
+}
+
 /// The drain would stall if the constraint still excluded the remaining pool.
 #[test]
 fn kaiwudb_database_leaves_a_pool_that_the_same_edit_removes() {

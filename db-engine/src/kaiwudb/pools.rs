@@ -160,16 +160,20 @@ fn place(
     let addresses = excluded.iter().filter_map(|pool| cluster.storage_pools.get(pool)).flatten();
     let addresses = BTreeSet::from_iter(addresses.cloned());
 
-    let reason = if excluded != current.excluded {
-        "the stack sets `pools` for the database".to_owned()
-    } else {
-        match current.replicas_on(&addresses) {
-            0 => return None,
-            1 => "1 of its replicas is on another pool".to_owned(),
-            more => format!("{more} of its replicas are on other pools"),
-        }
+    let reason = match (current.replicas_on(&addresses), excluded == current.excluded) {
+        (0, true) => return None,
+        (0, false) => "the stack sets `pools` for the database".to_owned(),
+        (1, _) => "1 of its replicas is outside its `pools`".to_owned(),
+        (more, _) => format!("{more} of its replicas are outside its `pools`"),
     };
-    let title = format!("move database `{name}` to its pools");
+
+    // The holders are unknown before the first constraint.
+    let is_placed = !current.excluded.is_empty() && current.replicas_on(&addresses) == 0;
+    let title = if is_placed {
+        format!("keep database `{name}` on its pools")
+    } else {
+        format!("move database `{name}` to its pools")
+    };
     Some(constrain(name, &title, reason, excluded, addresses))
 }
 

@@ -134,6 +134,11 @@ impl Run<'_> {
 
 /// Returns the text of some columns, for each row.
 fn cells<const N: usize>(table: &ResultTable, names: [&str; N]) -> Result<Vec<[String; N]>, Error> {
+    // KWDB's empty result has no columns.
+    if table.rows.is_empty() {
+        return Ok(Vec::new());
+    }
+
     let mut columns = [0; N];
     for (column, name) in columns.iter_mut().zip(names) {
         *column = table.column(name).ok_or(format!("the result has no column {name}"))?;

@@ -83,18 +83,29 @@ impl<'a> ClusterModel<'a> {
         let mut layout = map.layout.clone();
         self.restrict_databases(map, &Vec::from_iter(&map.members), &mut layout);
 
+        // KaiwuDB also lists the replicas of a lost volume, which are on no member.
+        let is_member = |holder: u32| {
+            let address = &map.members[holder as usize];
+            self.topology.is_none_or(|topology| topology.members.contains_key(address))
+        };
+
         for group in layout.misplaced_groups() {
+            let mut outside = Vec::from_iter(layout.replicas(group));
+            outside.retain(|replica| {
+                let holder = layout.all_holders()[*replica];
+                !layout.allows(group, holder) && is_member(holder)
+            });
+            if outside.is_empty() {
+                continue;
+            }
+
             let name = &map.databases[layout.group(group).database as usize];
             let data = found.entry(name).or_default();
             data.groups += 1;
-
-            for replica in layout.replicas(group) {
-                let holder = layout.all_holders()[replica];
-                if !layout.allows(group, holder) {
-                    data.members.insert(host(&map.members[holder as usize]));
-                    let sum = data.bytes.unwrap_or(0) + layout.all_bytes()[replica];
-                    data.bytes = map.has_sizes.then_some(sum);
-                }
+            for replica in outside {
+                data.members.insert(host(&map.members[layout.all_holders()[replica] as usize]));
+                let sum = data.bytes.unwrap_or(0) + layout.all_bytes()[replica];
+                data.bytes = map.has_sizes.then_some(sum);
             }
         }
         found

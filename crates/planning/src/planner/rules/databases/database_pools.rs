@@ -15,6 +15,7 @@ use tsinfra_model::wording::{count, quoted_names, summarize_names};
 use super::colocation::{Colocation, ColocationCause, domain_name};
 use crate::model::cluster::ClusterModel;
 use crate::model::database_pools::known_replicas;
+use crate::model::pool::PoolModel;
 use crate::planner::facts::databases::locations::Locations;
 use crate::planner::facts::databases::regions::separation::required_domain;
 use crate::planner::findings::Findings;
@@ -33,6 +34,9 @@ pub fn check(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
     let adds_pool = cluster.storage_pools().any(|pool| !pool.exists());
     if adds_pool || !changed.is_empty() {
         note_other_databases(input, cluster, &mut found);
+    }
+    if adds_pool {
+        warn_of_shared_nodes(input, cluster, &mut found);
     }
     if changed.is_empty() {
         return found;
@@ -54,6 +58,41 @@ pub fn check(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
         Rebalancing::Automatic => warn_of_unknown_size(cluster, &changed, &mut found),
     }
     found
+}
+
+/// A database that places its own replicas knows its members' zones at most, and not their nodes.
+fn warn_of_shared_nodes(input: &PlanInput<'_>, cluster: &ClusterModel<'_>, found: &mut Findings) {
+    let pools = Vec::from_iter(cluster.storage_pools());
+    let is_automatic = cluster.engine.info().rebalancing == Rebalancing::Automatic;
+    let knows_zones = required_domain(input.stack, cluster.name) == Some(FailureDomain::Zone);
+    if !is_automatic || knows_zones || select_different_nodes(&pools) {
+        return;
+    }
+
+    let Ok(empty) = ReplicaMap::new(Vec::new(), Vec::new()) else { return };
+    let addresses = pools.iter().flat_map(|pool| pool.addresses());
+    let nodes =
+        Locations::new(input, cluster, &empty).count_domains(addresses, FailureDomain::Host);
+    if nodes.known < cluster.storage_member_count() as usize {
+        let text = format!(
+            "possible downtime if one node fails. Members of different pools of {} can share a \
+             Kubernetes node, and {} can then put two replicas of a range on that node. Give each \
+             pool its own nodes with `pod.node_selector`.",
+            cluster.address,
+            cluster.declared.engine.title()
+        );
+        found.warn_for(cluster.sets(), text);
+    }
+}
+
+/// True if one label has a different value in the node selector of every pool.
+fn select_different_nodes(pools: &[&PoolModel<'_>]) -> bool {
+    let [first, _, ..] = pools else { return true };
+
+    first.declared.pod.node_selector.keys().any(|label| {
+        let values = pools.iter().filter_map(|pool| pool.declared.pod.node_selector.get(label));
+        BTreeSet::from_iter(values).len() == pools.len()
+    })
 }
 
 /// KaiwuDB reports no size on disk for a database.

@@ -2,6 +2,7 @@
 
 use db_engine::cluster::VolumeContent;
 use db_engine::drivers::driver;
+use db_engine::workload::POOL_VARIABLE;
 use serde_json::Value;
 use tsinfra_model::k8s::kinds::KindPhase;
 use tsinfra_model::k8s::object::{
@@ -233,6 +234,10 @@ fn pool_reason(pool: &str, field: &FieldChange) -> Option<String> {
     }
     if path.contains(".ports[") || path.contains("[\"prometheus.io/") {
         return Some(format!("the stack changes the ports or the metrics of pool `{pool}`"));
+    }
+    if path.contains(POOL_VARIABLE) {
+        let reason = "members report their pool to the database only while a database sets `pools`";
+        return Some(reason.to_owned());
     }
     if path == ".spec.replicas" {
         let number = |value: &Option<Value>| value.as_ref().and_then(Value::as_u64).unwrap_or(0);
