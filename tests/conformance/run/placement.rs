@@ -118,7 +118,8 @@ impl Run<'_> {
                  FROM kwdb_internal.ranges_no_leases WHERE database_name = '{database}'))"
             ));
             let nodes = client.run(&pod, &[query]).await?;
-            Vec::from_iter(cells(&nodes[0], ["address"])?.into_iter().map(|[address]| address))
+            let addresses = nodes[0].rows.iter().flatten().filter_map(|cell| cell.as_str());
+            Vec::from_iter(addresses.map(str::to_owned))
         } else {
             let queries = ["ins_vnodes", "ins_dnodes"]
                 .map(|table| Statement::read(format!("SELECT * FROM information_schema.{table}")));
@@ -134,11 +135,6 @@ impl Run<'_> {
 
 /// Returns the text of some columns, for each row.
 fn cells<const N: usize>(table: &ResultTable, names: [&str; N]) -> Result<Vec<[String; N]>, Error> {
-    // KWDB's empty result has no columns.
-    if table.rows.is_empty() {
-        return Ok(Vec::new());
-    }
-
     let mut columns = [0; N];
     for (column, name) in columns.iter_mut().zip(names) {
         *column = table.column(name).ok_or(format!("the result has no column {name}"))?;
