@@ -96,7 +96,8 @@ pub(super) fn pending_changes(
     cluster: &ClusterSpec,
     topology: &Topology,
 ) -> Result<Vec<DatabaseChange>, Vec<Unsupported>> {
-    let (mut changes, mut refused) = (Vec::new(), Vec::new());
+    let mut changes = Vec::new();
+    let mut refused = Vec::new();
     let unconstrained = DatabaseConstraints::default();
 
     for (name, database) in &cluster.databases {

@@ -234,7 +234,7 @@ impl KaiwudbSim {
             // stalls silently.
             let remaining = self.nodes.values().filter(|node| self.is_target(node)).count() as u64;
             let is_held = node.replicas == 1 && self.holds_constrained_replica(*id);
-            return from(id, node).filter(|_| remaining >= self.replicas && !is_held);
+            return if remaining < self.replicas || is_held { None } else { from(id, node) };
         }
         if !self
             .nodes

@@ -140,7 +140,7 @@ pub fn of_leader_restart(
     of_restart(cluster, pool, address)
 }
 
-/// True if a pod tells its database which pool it belongs to.
+/// True if a pod reports its pool to the database.
 fn reports_pool(pod: PodView<'_>) -> bool {
     pod.main_container().and_then(|main| main.variable(POOL_VARIABLE)).is_some()
 }

@@ -159,7 +159,8 @@ fn in_sequence(
         after = waits::wait_idle(plan, cluster, "", IDLE_TIMEOUT_SECONDS, after);
     }
     for change in changes {
-        let (change_name, repair) = (change.name.clone(), repair_of(cluster, &change));
+        let change_name = change.name.clone();
+        let repair = repair_of(cluster, &change);
         let Some(step) = step(input, cluster, pool, change, after.clone()) else { continue };
         after =
             [plan.as_repair(repair, |plan| plan.add_statement(cluster.name, &change_name, step))]
