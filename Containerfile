@@ -1,7 +1,7 @@
 # The image of the CLI and of unattended runs: a static binary and CA certificates. Build it with `podman build --tag tsinfra .`
 
 # Keep this version equal to RUST_VERSION in .ci/versions.
-FROM docker.io/library/rust:1.95.0-slim-bookworm AS build
+FROM docker.io/library/rust:1.100.1-slim-bookworm AS build
 RUN apt-get update && apt-get install --yes --no-install-recommends ca-certificates musl-tools
 RUN rustup target add "$(uname -m)-unknown-linux-musl"
 RUN cargo install --locked cargo-bundle-licenses --version 4.2.0

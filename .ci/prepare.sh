@@ -36,7 +36,7 @@ install_programs() {
     has micromamba || fail "micromamba is missing: it installs the linters, restic, MinIO, Helm and kubectl"
     if needs_control_plane; then
         ((EUID == 0)) || fail "only the stage \`fast\` runs without root: use sudo, or name that stage"
-        has go || fail "go is missing: install Go 1.26 or newer"
+        has go || fail "go is missing: install Go 1.27 or newer"
         tools+=(ip:iproute2 docker-registry:docker-registry promtool:prometheus)
     fi
     if needs_nodes; then

@@ -5,6 +5,7 @@
 //! implements their retries, because only it can determine which requests are safe to repeat.
 
 mod client;
+pub mod crypto;
 mod write;
 pub mod parsers;
 mod database;

@@ -255,7 +255,7 @@ fn apply_outputs(plan: &Plan, text: &str) -> Vec<(&'static str, String)> {
     pages.push(("a lock that is waited for", outcome::lock_wait(&lock)));
     pages.push(("a lock for programs", json(&programs::lock_wait(&lock))));
     let paint = Paint::default();
-    for not_held in [LockError::Taken(lock), LockError::Failed(owned())] {
+    for not_held in [LockError::Taken(Box::new(lock)), LockError::Failed(owned())] {
         let ended = ApplyOutcome { lock_error: Some(not_held), ..ApplyOutcome::default() };
         pages.push((
             "an outcome without a lock",

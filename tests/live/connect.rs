@@ -8,10 +8,10 @@ use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
-use rustls::crypto::ring::default_provider;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
+use tsinfra::live::crypto;
 
 use crate::kubernetes::KubernetesEnv;
 use crate::stage::TestEnv;
@@ -110,7 +110,7 @@ fn client(certs: &Path) -> ClientConnection {
     let mut trusted = RootCertStore::empty();
     trusted.add(certificate("ca.crt")).expect("a CA certificate");
     let key = PrivateKeyDer::from_pem_file(certs.join("client.root.key")).expect("a key");
-    let config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+    let config = ClientConfig::builder_with_provider(Arc::new(crypto::provider()))
         .with_safe_default_protocol_versions()
         .expect("versions")
         .with_root_certificates(trusted)

@@ -59,7 +59,7 @@ impl Registry {
         let kind = "application/vnd.oci.empty.v1+json".to_owned();
         let config = Config::new("{}".to_owned().into_bytes(), kind, None);
         let reference: Reference = format!("{}/sets/ha:1.0", self.address).parse().expect("a name");
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        let _ = tsinfra::live::crypto::provider().install_default();
         let client_config =
             ClientConfig { protocol: ClientProtocol::Http, ..ClientConfig::default() };
         let client = Client::new(client_config);

@@ -1,5 +1,4 @@
 //! Runs commands through the production `Reconciler`, and compares what tsinfra reports with the simulation's own record.
-#![expect(clippy::unwrap_used, reason = "a panic fails the history")]
 
 mod backups;
 mod choices;

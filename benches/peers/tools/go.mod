@@ -1,6 +1,6 @@
 module tsinfra.dev/peers
 
-go 1.26.0
+go 1.27.0
 
 require (
 	carvel.dev/kapp v0.64.0

@@ -27,7 +27,7 @@ pub fn decode_utf16(bytes: &[u8]) -> Option<String> {
         [0xfe, 0xff] => u16::from_be_bytes,
         _ => return None,
     };
-    let units = rest.chunks_exact(2).map(|pair| read([pair[0], pair[1]]));
+    let units = rest.as_chunks().0.iter().copied().map(read);
     String::from_utf16(&units.collect::<Vec<u16>>()).ok()
 }
 

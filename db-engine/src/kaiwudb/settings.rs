@@ -60,8 +60,7 @@ pub fn pending_changes(
     for (name, value) in wanted {
         let current = topology.settings.get(name);
         // Before bootstrap the version is unknown, so any setting may exist.
-        let Some(current) = current.or(Some(&unknown).filter(|_| topology.version.is_empty()))
-        else {
+        let Some(current) = current.or(topology.version.is_empty().then_some(&unknown)) else {
             refused.push(Unsupported::new(
                 format!("{title} {} has no setting `{name}`", topology.version),
                 "correct the name (see `SHOW ALL CLUSTER SETTINGS`), or remove the setting",

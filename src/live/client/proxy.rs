@@ -11,7 +11,7 @@ pub(crate) fn for_server(
     variable: impl Fn(&str) -> Option<String>,
 ) -> Option<Intercept> {
     if let Some(configured) = configured {
-        return Matcher::builder().all(configured).build().intercept(server);
+        return Matcher::builder().all(configured).build_lossy().intercept(server);
     }
     let host = server.host()?.trim_matches(['[', ']']);
     let address = host.parse::<std::net::IpAddr>();
@@ -32,7 +32,7 @@ pub(crate) fn for_server(
         .https(either_case("HTTPS_PROXY"))
         .http(either_case("HTTP_PROXY"))
         .no(no_proxy.join(","))
-        .build();
+        .build_lossy();
     matcher.intercept(server)
 }
 

@@ -98,9 +98,9 @@ mod tests {
         BasicConstraints, Certificate, CertificateParams, CertifiedIssuer, ExtendedKeyUsagePurpose,
         IsCa, KeyPair, date_time_ymd,
     };
-    use rustls::crypto::ring::default_provider;
 
     use super::*;
+    use crate::live::crypto;
 
     fn key() -> KeyPair {
         KeyPair::generate().expect("a key")
@@ -125,7 +125,7 @@ mod tests {
     fn verify(trusted: &[&Certificate], presented: &Certificate, name: &str, day: u64) -> String {
         let listed = trusted.iter().map(|certificate| certificate.der().clone()).collect();
         let trust =
-            KubeconfigVerifier::new(listed, &Arc::new(default_provider())).expect("certificates");
+            KubeconfigVerifier::new(listed, &Arc::new(crypto::provider())).expect("certificates");
         let name = ServerName::try_from(name).expect("a name");
         // `day` counts from 2026-01-01.
         let now = UnixTime::since_unix_epoch(Duration::from_secs(1_767_225_600 + day * 86_400));

@@ -233,7 +233,6 @@ pub(crate) struct LoginCache(pub(super) Mutex<BTreeMap<(String, String), Login>>
 
 #[cfg(test)]
 mod tests {
-    use base64::Engine as _;
     use base64::engine::general_purpose::STANDARD;
     use serde_json::json;
 

@@ -188,7 +188,7 @@ impl<R: AsyncRead + Unpin> AsyncRead for LimitedReader<R> {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
-    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
+    use tokio::io::DuplexStream;
 
     use super::*;
     use crate::live::database::login::LoginCandidates;

@@ -11,7 +11,6 @@ use std::sync::Arc;
 
 use db_engine::drivers::driver;
 use rustls::client::{ResolvesClientCert, Resumption};
-use rustls::crypto::ring::default_provider;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
@@ -21,6 +20,7 @@ use serde_json::Value;
 use super::secret::{SecretDefect, SecretReadError, decode_key, key, read};
 use super::stream::MemberTls;
 use crate::live::client::request::ApiClient;
+use crate::live::crypto;
 use crate::observed::DatabaseScope;
 use crate::observed::certificates::CLIENT_FILES;
 
@@ -76,7 +76,7 @@ fn config(secret: &Value) -> Result<ClientConfig, SecretDefect> {
     }
     let private_key = PrivateKeyDer::from_pem_slice(&decode_key(secret, key_file)?)
         .map_err(|_| invalid(key_file))?;
-    let config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+    let config = ClientConfig::builder_with_provider(Arc::new(crypto::provider()))
         .with_safe_default_protocol_versions()
         .map_err(|error| SecretDefect::Tls(error.into()))?;
     let config = config.with_root_certificates(roots);

@@ -248,7 +248,8 @@ fn origin(uri: &Uri) -> Origin {
 
 /// Connects to a URL's host. For `https`, the system's CA certificates are trusted.
 async fn connect_url(uri: Uri) -> Result<Box<dyn ByteStream>, ConnectionError> {
-    let builder = HttpsConnectorBuilder::new().with_native_roots();
+    let builder = HttpsConnectorBuilder::new()
+        .with_provider_and_native_roots(crate::live::crypto::provider());
     let builder = builder.map_err(ConnectionError::SystemCertificates)?;
     let stream = builder.https_or_http().enable_http1().build().call(uri).await;
     stream

@@ -173,7 +173,7 @@ fn with_name_and_validity(
     until: Timestamp,
 ) -> CertificateParams {
     let day = |time: Timestamp| {
-        let date = time.to_zoned(TimeZone::UTC).date();
+        let date = time.to_zoned_datetime(TimeZone::UTC).date();
         let to_u8 = |number: i8| u8::try_from(number).unwrap_or(1);
         date_time_ymd(date.year().into(), to_u8(date.month()), to_u8(date.day()))
     };
@@ -188,7 +188,6 @@ fn with_name_and_validity(
 mod tests {
     use std::sync::Arc;
 
-    use rustls::crypto::ring::default_provider;
     use rustls::pki_types::pem::PemObject as _;
     use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
     use rustls::server::WebPkiClientVerifier;
@@ -197,6 +196,7 @@ mod tests {
 
     use super::*;
     use crate::k8s::object::{ANNOTATION_CERTIFICATES, ANNOTATION_NAMES, ANNOTATION_RENEWED};
+    use crate::live::crypto;
 
     fn key() -> ObjectKey {
         ObjectKey::namespaced(Kind::Secret, "tsdb", "power-certificates")
@@ -239,7 +239,7 @@ mod tests {
     /// Performs a mutual TLS handshake between a client and a member, each with the certificates of
     /// its own Secret.
     fn handshake(client: (&Value, &str), member: &Value, host: &str) -> Result<(), rustls::Error> {
-        let provider = Arc::new(default_provider());
+        let provider = Arc::new(crypto::provider());
         let (secret, user) = client;
         let (chain, key) = key_pair(secret, user);
         // KWDB supports no later version (`pkg/security/tls.go` at a5c90efc).

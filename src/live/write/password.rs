@@ -37,7 +37,7 @@ pub(crate) fn with_password(manifest: &Value, user: &str) -> Result<Value, Rando
 pub(crate) struct RandomSourceError;
 
 pub(crate) fn generate() -> Result<String, RandomSourceError> {
-    let random = rustls::crypto::ring::default_provider().secure_random;
+    let random = crate::live::crypto::provider().secure_random;
     for _ in 0..ATTEMPTS_MAX {
         let mut bytes = [0; 16 * LENGTH];
         random.fill(&mut bytes).map_err(|_| RandomSourceError)?;

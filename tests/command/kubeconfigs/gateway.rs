@@ -8,10 +8,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use rcgen::{
     BasicConstraints, Certificate, CertificateParams, CertifiedIssuer, IsCa, KeyPair, date_time_ymd,
 };
-use rustls::crypto::ring::default_provider;
 use rustls::pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer};
 use rustls::server::WebPkiClientVerifier;
 use rustls::{RootCertStore, ServerConfig, ServerConnection, StreamOwned};
+use tsinfra::live::crypto;
 
 /// The error message in every response.
 pub(super) const DENIAL_MESSAGE: &str = "the gate has heard you";
@@ -94,7 +94,7 @@ impl Gateway {
 }
 
 pub(crate) fn config(server_cert: &CertifiedKey, clients: &Authority) -> ServerConfig {
-    let provider = Arc::new(default_provider());
+    let provider = Arc::new(crypto::provider());
     let mut roots = RootCertStore::empty();
     roots.add(clients.der().clone()).expect("a CA certificate");
     let clients = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider.clone());

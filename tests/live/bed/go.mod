@@ -2,7 +2,7 @@
 // Kubernetes and kwok, at the versions the tests are written for.
 module bed
 
-go 1.26.0
+go 1.27.0
 
 require (
 	github.com/spf13/cobra v1.10.2

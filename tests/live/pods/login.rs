@@ -38,7 +38,7 @@ impl RestLogin {
         let ca = CertificateDer::from_pem_slice(pem.as_bytes()).expect("a PEM certificate");
         roots.add(ca).expect("a CA certificate");
         let config =
-            ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+            ClientConfig::builder_with_provider(Arc::new(tsinfra::live::crypto::provider()));
         let config = config.with_safe_default_protocol_versions().expect("a TLS version");
         let config = config.with_root_certificates(roots).with_no_client_auth();
         Self { tls: Some(Arc::new(config).into()), ..self }

@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use rustls::crypto::ring::default_provider;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
@@ -14,6 +13,7 @@ use rustls::{RootCertStore, ServerConfig};
 use serde_json::Value;
 use tokio::io::copy_bidirectional;
 use tokio_rustls::TlsAcceptor;
+use tsinfra::live::crypto;
 
 /// Terminates TLS. `handler` gets the plaintext stream, and whether the client has a certificate.
 pub(super) fn serve(
@@ -48,13 +48,13 @@ fn config(secret: &Value) -> Result<ServerConfig, Box<dyn Error>> {
     if secret["tls.crt"].is_string() {
         let own =
             CertificateDer::pem_slice_iter(&file("tls.crt")?).collect::<Result<Vec<_>, _>>()?;
-        let config = ServerConfig::builder_with_provider(Arc::new(default_provider()));
+        let config = ServerConfig::builder_with_provider(Arc::new(crypto::provider()));
         let config = config.with_safe_default_protocol_versions()?.with_no_client_auth();
         return Ok(config.with_single_cert(own, PrivateKeyDer::from_pem_slice(&file("tls.key")?)?)?);
     }
     let mut trusted = RootCertStore::empty();
     trusted.add(CertificateDer::from_pem_slice(&file("ca.crt")?)?)?;
-    let provider = Arc::new(default_provider());
+    let provider = Arc::new(crypto::provider());
     let clients =
         WebPkiClientVerifier::builder_with_provider(Arc::new(trusted), Arc::clone(&provider));
     let own = CertificateDer::pem_slice_iter(&file("node.crt")?).collect::<Result<Vec<_>, _>>()?;

@@ -48,8 +48,9 @@ fn expired(backups: &[BackupSummary], keep: Retention) -> BTreeSet<String> {
 
 /// Numbers the hour, day, week, month and year of a time. 1970-01-01 was a Thursday.
 fn periods(time: i64) -> [i64; 5] {
-    let date =
-        jiff::Timestamp::from_second(time).expect("a time").to_zoned(jiff::tz::TimeZone::UTC);
+    let date = jiff::Timestamp::from_second(time)
+        .expect("a time")
+        .to_zoned_datetime(jiff::tz::TimeZone::UTC);
     let (day, year) = (time / 86_400, i64::from(date.year()));
     [time / 3_600, day, (day + 3) / 7, year * 12 + i64::from(date.month()), year]
 }

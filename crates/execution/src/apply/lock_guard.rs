@@ -161,7 +161,7 @@ pub async fn acquire<'a>(
             LockAvailability::Held(lock) => {
                 let waited = world.elapsed().saturating_sub(started);
                 if stop.load(Ordering::Relaxed) || !contender.keeps_waiting(&lock, waited).await {
-                    return Err(LockError::Taken(lock));
+                    return Err(LockError::Taken(Box::new(lock)));
                 }
                 if !std::mem::replace(&mut is_reported, true) {
                     on_event(&LockEvent::Waiting(lock));

@@ -78,7 +78,7 @@ impl From<ReadError> for StepOutcome {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LockError {
-    Taken(StackLock),
+    Taken(Box<StackLock>),
     /// The Lease could not be read or written.
     Failed(String),
 }

@@ -59,7 +59,7 @@ fn format_constraint(value: &TomlNode<'_>, text: &str) -> String {
     match value.get_ref() {
         DeValue::Array(items) => {
             let items =
-                items.iter().map(|item| format!("`{}`", &text[item.span()].trim_matches('"')));
+                items.iter().map(|item| format!("`{}`", text[item.span()].trim_matches('"')));
             items.collect::<Vec<String>>().join(", ")
         }
         _ => text[value.span()].trim_matches('"').to_owned(),

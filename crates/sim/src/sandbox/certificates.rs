@@ -27,7 +27,7 @@ pub(super) fn issue(cluster: &mut SimCluster, key: &ObjectKey) {
         if secret["data"][ISSUE_KEY] != issue {
             // Keep the previous expiry, unless this issue is a renewal.
             let is_new = renewed_issue(secret) == issue_of(secret);
-            let until = expiry(secret, Some(&*secret).filter(|_| !is_new), now).to_string();
+            let until = expiry(secret, (!is_new).then_some(&*secret), now).to_string();
             secret["data"] = json!({ ISSUE_KEY: issue, EXPIRY_KEY: STANDARD.encode(until) });
         }
     });

@@ -86,6 +86,6 @@ fn stringify<const N: usize>(values: [Value; N]) -> Vec<Value> {
 
 fn format_time(ms: u64) -> String {
     let moment = i64::try_from(ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
-    let moment = moment.unwrap_or_default().to_zoned(TimeZone::UTC).datetime();
+    let moment = moment.unwrap_or_default().to_zoned_datetime(TimeZone::UTC).datetime();
     moment.to_string().replace('T', " ")
 }

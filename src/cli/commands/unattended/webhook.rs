@@ -27,7 +27,7 @@ impl Webhook {
 impl Notifier for Webhook {
     async fn send(&self, message: &Value) -> Result<(), NotifyError> {
         // This fails harmlessly if a provider is already installed.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        let _ = crate::live::crypto::provider().install_default();
         let describe =
             |error: reqwest::Error| NotifyError::Request(with_causes(&error.without_url()));
         let url = reqwest::Url::parse(&self.url)

@@ -39,7 +39,7 @@ pub(crate) enum ImageCheckError {
 /// Returns for each image whether it exists, or the reason why that is unknown.
 pub(crate) fn exist(images: &[&str]) -> io::Result<Vec<Result<bool, ImageCheckError>>> {
     // This fails harmlessly if a provider is already installed.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    let _ = crate::live::crypto::provider().install_default();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let checks = stream::iter(images).map(|image| async {
         let checked = tokio::time::timeout(TIMEOUT, exists(image)).await;

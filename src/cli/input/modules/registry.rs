@@ -32,7 +32,7 @@ pub(super) async fn fetch(
         None => reference,
     };
     // This fails harmlessly if a provider is already installed.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    let _ = crate::live::crypto::provider().install_default();
     let client =
         Client::new(ClientConfig { protocol: protocol(&reference), ..ClientConfig::default() });
     let auth = login::registry_auth(&reference, protocol(&reference)).await?;

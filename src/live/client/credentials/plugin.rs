@@ -3,7 +3,7 @@
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use jiff::Timestamp;
+use k8s_openapi::jiff::Timestamp;
 use kube::client::AuthError;
 use kube::config::{ExecConfig, ExecInteractiveMode, Kubeconfig};
 use serde_json::{Value, json};

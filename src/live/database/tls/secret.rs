@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use rustls::client::danger::ServerCertVerifier as _;
-use rustls::crypto::ring::default_provider;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::sign::CertifiedKey;
@@ -17,6 +16,7 @@ use webpki::{EndEntityCert, KeyUsage};
 use crate::k8s::object::ObjectKey;
 use crate::live::client::request::{ApiClient, request_attributes};
 use crate::live::client::trust::KubeconfigVerifier;
+use crate::live::crypto;
 use crate::live::database::secret::{SecretDefect, SecretReadError, decode_key};
 use crate::observed::SuppliedCertificate;
 use crate::observed::certificates::served::fingerprint;
@@ -97,7 +97,7 @@ pub(super) fn inspect(secret: &Value, now: UnixTime) -> Result<SuppliedCertifica
     let pair = CertifiedKey::from_der(
         parsed.chain.clone(),
         key.map_err(|_| invalid_key())?,
-        &default_provider(),
+        &crypto::provider(),
     );
     pair.map_err(|error| match error {
         Error::InconsistentKeys(InconsistentKeys::KeyMismatch) => {
@@ -121,7 +121,7 @@ fn certificates(
 }
 
 fn verifier(trusted: Vec<CertificateDer<'static>>) -> Option<KubeconfigVerifier> {
-    KubeconfigVerifier::new(trusted, &Arc::new(default_provider())).ok()
+    KubeconfigVerifier::new(trusted, &Arc::new(crypto::provider())).ok()
 }
 
 /// Returns a verifier that trusts the system's CA certificates, or `None` if the system has none.

@@ -14,7 +14,6 @@ use std::sync::Arc;
 use hyper_util::rt::TokioIo;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::verify_server_name;
-use rustls::crypto::ring::default_provider;
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
@@ -24,6 +23,7 @@ use tokio_rustls::TlsConnector;
 use super::secret::{ServerSecret, dns_name, system_verifier, validity};
 use crate::live::client::request::ApiClient;
 use crate::live::client::trust::KubeconfigVerifier;
+use crate::live::crypto;
 use crate::live::database::errors::ConnectionError;
 use crate::live::database::secret::{self, SecretReadError};
 use crate::live::database::stream::ByteStream;
@@ -76,7 +76,7 @@ impl MemberVerifier {
             }
         }
         let gateway = allows_gateway.then(system_verifier).flatten();
-        let algorithms = default_provider().signature_verification_algorithms;
+        let algorithms = crypto::provider().signature_verification_algorithms;
         Ok(Arc::new(Self { secrets, fingerprints, gateway, algorithms }))
     }
 
@@ -88,7 +88,7 @@ impl MemberVerifier {
         stream: Box<dyn ByteStream>,
         host: &str,
     ) -> Result<(Box<dyn ByteStream>, Option<String>), ConnectionError> {
-        let config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+        let config = ClientConfig::builder_with_provider(Arc::new(crypto::provider()))
             .with_safe_default_protocol_versions()
             .map_err(ConnectionError::io)?
             .dangerous()

@@ -9,13 +9,13 @@ use rcgen::{
     date_time_ymd,
 };
 use rustls::client::danger::ServerCertVerifier as _;
-use rustls::crypto::ring::default_provider;
 use rustls::pki_types::{ServerName, UnixTime};
 use serde_json::{Value, json};
 
 use super::secret::{ServerSecret, inspect};
 use super::server::MemberVerifier;
 use super::url::routes;
+use crate::live::crypto;
 use crate::live::database::transport::Transport;
 use crate::observed::certificates::served::{ServedCertificate, fingerprint};
 
@@ -88,7 +88,7 @@ fn members_are_verified_against_the_ca_or_their_fingerprint() {
                 .map(|certificate| fingerprint(certificate.der()))
                 .into(),
             gateway: None,
-            algorithms: default_provider().signature_verification_algorithms,
+            algorithms: crypto::provider().signature_verification_algorithms,
         };
         let host = ServerName::try_from("localhost").expect("a name");
         verifier.verify_server_cert(presented.der(), &[], &host, &[], day(at)).is_ok()

@@ -77,7 +77,7 @@ impl PoolWithNewPods<'_> {
                     "Kubernetes would currently reject the pods of {} ({why}). This plan deletes \
                      or replaces other pods, which may free enough quota. If too little quota is \
                      freed, the new members cannot start.",
-                    &pool.address
+                    pool.address
                 ),
             );
             return;
