@@ -65,9 +65,26 @@ pub fn fill(
         draft = fill_until_stable(layout, draft, goal, &limits);
     }
     let bound = limits.quotas.bound;
-    let obstacle = BalanceObstacle::find(&draft, &limits.rule, &limits.shares, bound);
+    let later = shares_after(layout, &draft, goal);
+    let later = later.as_ref().unwrap_or(&limits.shares);
+    let obstacle = BalanceObstacle::find(&draft, &limits.rule, &limits.shares, later, bound);
     let certificate = Certificate { obstacle, ..Certificate::new(&draft, &limits.shares, bound) };
     Ok(PlacementOutcome { moves: draft.moves(), certificate })
+}
+
+/// Returns the shares that the next plan finds, if the moves can change them.
+fn shares_after(
+    layout: &Layout,
+    draft: &PlacementDraft<'_>,
+    goal: PlacementGoal,
+) -> Option<Shares> {
+    if FillLimits::are_stable(layout) {
+        return None;
+    }
+
+    let mut applied = layout.clone();
+    applied.apply_moves(&draft.moves());
+    Shares::new(&applied, &draft.held, goal.separation, goal.tolerance).ok()
 }
 
 /// True if a member that accepts replicas has fewer of them than its share. If false, any imbalance
@@ -105,9 +122,10 @@ impl FillLimits {
     }
 
     /// True if moves cannot change any member's size limits. A read-only member's limits change:
-    /// its share shrinks as it sends.
+    /// its share shrinks as it sends. So do those of a zone that a misplaced replica can leave.
     fn are_stable(layout: &Layout) -> bool {
-        layout.members().iter().all(|member| member.move_role != MoveRole::SourceOnly)
+        layout.misplaced_groups().next().is_none()
+            && layout.members().iter().all(|member| member.move_role != MoveRole::SourceOnly)
     }
 }
 

@@ -50,10 +50,13 @@ impl BalanceObstacle {
     /// Finds what prevents a better placement. `None` if the draft is balanced and moves only
     /// `bound` bytes. Time: one pass over all replicas, or over all members for each replica of the
     /// most unbalanced member.
+    ///
+    /// `later` has the shares after the moves. A move is no improvement if the next plan would undo it.
     pub(super) fn find(
         draft: &PlacementDraft<'_>,
         rule: &SeparationRule,
         shares: &Shares,
+        later: &Shares,
         bound: u64,
     ) -> Option<Self> {
         let imbalance = |index: u32| shares.violation(index as usize, draft.held[index as usize]);
@@ -64,7 +67,7 @@ impl BalanceObstacle {
         }
         // Ties go to the first member.
         let worst = outside().rev().max_by_key(|index| imbalance(*index));
-        let worst = worst.map(|member| UnbalancedMember::new(draft, rule, shares, member));
+        let worst = worst.map(|member| UnbalancedMember::new(draft, rule, shares, later, member));
         let is_impossible = count > 0 && shares.are_unreachable(draft.layout);
         Some(Self { is_impossible, outside: count, worst })
     }
@@ -92,6 +95,7 @@ impl UnbalancedMember {
         draft: &PlacementDraft<'_>,
         rule: &SeparationRule,
         shares: &Shares,
+        later: &Shares,
         member: u32,
     ) -> Self {
         let index = member as usize;
@@ -106,10 +110,10 @@ impl UnbalancedMember {
         {
             if is_overloaded && *at == member {
                 for to in draft.layout.member_indexes().filter(|to| *to != member) {
-                    unbalanced.count(draft, rule, shares, replica, to);
+                    unbalanced.count(draft, rule, shares, later, replica, to);
                 }
             } else if !is_overloaded && *at != member {
-                unbalanced.count(draft, rule, shares, replica, member);
+                unbalanced.count(draft, rule, shares, later, replica, member);
             }
         }
         unbalanced
@@ -120,6 +124,7 @@ impl UnbalancedMember {
         draft: &PlacementDraft<'_>,
         rule: &SeparationRule,
         shares: &Shares,
+        later: &Shares,
         replica: usize,
         to: u32,
     ) {
@@ -131,15 +136,18 @@ impl UnbalancedMember {
             (draft.planned[replica] as usize, to as usize, draft.bytes(replica));
         let (gives, takes) = (draft.held[from], draft.held[to]);
         let (given, taken) = (gives.saturating_sub(bytes), takes.saturating_add(bytes));
-        let imbalance = |from_held, to_held| {
-            u128::from(shares.violation(from, from_held))
-                + u128::from(shares.violation(to, to_held))
+        let gain = |shares: &Shares| {
+            let imbalance = |from_held, to_held| {
+                u128::from(shares.violation(from, from_held))
+                    + u128::from(shares.violation(to, to_held))
+            };
+            imbalance(gives, takes).saturating_sub(imbalance(given, taken))
         };
         if !draft.has_room(to_u32(to), bytes) {
             self.full += 1;
             return;
         }
-        match imbalance(gives, takes).saturating_sub(imbalance(given, taken)) {
+        match gain(shares).min(gain(later)) {
             0 => {
                 self.too_large += 1;
                 let size = shares.fill_permille(self.member as usize, bytes);

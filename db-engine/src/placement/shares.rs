@@ -13,6 +13,14 @@ use crate::placement::to_u32;
 /// The largest allowed tolerance, in thousandths of a member's fair share: 1,000 times the share.
 const MAX_TOLERANCE: u32 = 1_000_000;
 
+/// The most replicas and members of a layout in which one replica can decide the balance.
+pub(super) const FEW_REPLICAS: usize = 200;
+const FEW_MEMBERS: usize = 32;
+
+/// How many times the distance between the fullest and the emptiest member counts, so that it
+/// outweighs the deviations of all other members.
+pub(super) const SPREAD_FACTOR: u64 = 32;
+
 /// Each member's fair share of the data and its allowed minimum and maximum, in bytes, by member
 /// index.
 #[derive(Clone, Debug)]
@@ -27,6 +35,9 @@ pub(super) struct Shares {
     /// The factor by which a byte outside a member's limits counts, in sixteenths. The same byte
     /// fills more of a smaller member.
     severity: Vec<u64>,
+    /// True if few replicas must be shared among unequal members. The limits are then often out of
+    /// reach, and the smallest sum of deviations can leave one member much fuller than the others.
+    limits_spread: bool,
 }
 
 /// The replicas exceed the members' capacity.
@@ -71,7 +82,15 @@ impl Shares {
                 }
             }
         }
-        Ok(Self { fair, lo, hi, partitions: zones.partitions(layout), severity: severity(layout) })
+
+        let partitions = zones.partitions(layout);
+        let severity = severity(layout);
+        let limits_spread = layout.replica_count() <= FEW_REPLICAS
+            && count <= FEW_MEMBERS
+            && partitions.len() == 1
+            && members.iter().all(|member| member.move_role == MoveRole::Balanced)
+            && severity.iter().any(|severity| *severity > 16);
+        Ok(Self { fair, lo, hi, partitions, severity, limits_spread })
     }
 
     /// Gives the members of each block their shares of that block's groups.
@@ -90,13 +109,27 @@ impl Shares {
             hi: held.to_vec(),
             partitions,
             severity: severity(layout),
+            limits_spread: false,
         };
 
         let reserved = layout.reserved_bytes();
+        let has_drain =
+            layout.members().iter().any(|member| member.move_role == MoveRole::Draining);
         for block in blocks::find(layout) {
             let subset =
                 layout.subset(&block.groups, |member| block.members.contains(&member), &reserved);
-            let shares = Self::new(&subset, &subset.bytes_per_member(), separation, tolerance)?;
+            let shares = match Self::new(&subset, &subset.bytes_per_member(), separation, tolerance)
+            {
+                Ok(shares) => shares,
+                Err(shortage) if has_drain => return Err(shortage),
+                // An overfull block keeps what it has, and does not stop the others from balancing.
+                Err(_) => {
+                    for index in block.members.iter().map(|member| *member as usize) {
+                        all.fair[index] = held[index];
+                    }
+                    continue;
+                }
+            };
 
             for index in block.members.iter().map(|member| *member as usize) {
                 all.fair[index] = shares.fair[index];
@@ -153,6 +186,7 @@ impl Shares {
             hi,
             partitions: ZoneLimits::new(layout, held, separation).partitions(layout),
             severity: severity(layout),
+            limits_spread: false,
         })
     }
 
@@ -190,6 +224,11 @@ impl Shares {
         !(lower..=upper).contains(&(total / u128::from(unit)))
     }
 
+    /// The weight of the largest member, as a multiple of the smallest, rounded up.
+    pub(super) fn size_ratio(&self) -> u64 {
+        self.severity.iter().max().map_or(1, |severity| severity.div_ceil(16))
+    }
+
     /// The bytes by which `held` exceeds a member's allowed maximum.
     pub(super) fn excess(&self, index: usize, held: u64) -> u64 {
         held.saturating_sub(self.hi[index])
@@ -213,9 +252,27 @@ impl Shares {
         u64::try_from(u128::from(bytes) * u128::from(self.severity[index]) / 16).unwrap_or(u64::MAX)
     }
 
+    /// The imbalance of all members together. It is zero if every member is within its limits.
     pub(super) fn total_violation(&self, held: &[u64]) -> u128 {
         let outside = |(index, held): (usize, &u64)| u128::from(self.violation(index, *held));
-        held.iter().enumerate().map(outside).sum()
+        held.iter().enumerate().map(outside).sum::<u128>() + self.spread_violation(held)
+    }
+
+    /// The part of [`Self::total_violation`] that belongs to no single member.
+    pub(super) fn spread_violation(&self, held: &[u64]) -> u128 {
+        let is_outside = |index: usize| !(self.lo[index]..=self.hi[index]).contains(&held[index]);
+        if !self.limits_spread || !(0..held.len()).any(is_outside) {
+            return 0;
+        }
+
+        let mut emptiest = u128::MAX;
+        let mut fullest = 0;
+        for (held, severity) in held.iter().zip(&self.severity) {
+            let level = u128::from(*held) * u128::from(*severity) / 16;
+            emptiest = emptiest.min(level);
+            fullest = fullest.max(level);
+        }
+        (fullest - emptiest) * u128::from(SPREAD_FACTOR)
     }
 }
 

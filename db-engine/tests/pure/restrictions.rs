@@ -237,19 +237,22 @@ fn small_members_share_what_one_large_member_cannot_hold() {
     assert!(held[..3].iter().all(|held| (19..=21).contains(held)), "{held:?}");
 }
 
+/// With 120 groups, the first pool is already beyond its capacity.
 #[test]
 fn a_full_pool_does_not_keep_another_pool_from_balancing() {
-    let mut layout = with_volumes(&[100; 6]);
-    (0..80).for_each(|_| push(&mut layout, 0, 1, &[0, 1]));
-    (0..20).for_each(|_| push(&mut layout, 1, 1, &[2, 3]));
-    layout.restrict(0, &[0, 1].into());
-    assert!(has_underfilled_member(&layout));
+    for groups in [80, 120] {
+        let mut layout = with_volumes(&[100; 6]);
+        (0..groups).for_each(|_| push(&mut layout, 0, 1, &[0, 1]));
+        (0..20).for_each(|_| push(&mut layout, 1, 1, &[2, 3]));
+        layout.restrict(0, &[0, 1].into());
+        assert!(has_underfilled_member(&layout));
 
-    let after = rebalanced(&layout);
+        let after = rebalanced(&layout);
 
-    let held = after.bytes_per_member();
-    assert_eq!(held[..2], [80, 80]);
-    assert!(held[2..].iter().all(|held| (9..=11).contains(held)), "{held:?}");
+        let held = after.bytes_per_member();
+        assert_eq!(held[..2], [groups, groups]);
+        assert!(held[2..].iter().all(|held| (9..=11).contains(held)), "{held:?}");
+    }
 }
 
 #[test]

@@ -10,7 +10,7 @@ use crate::placement::layout::MoveRole;
 use crate::placement::packing::draft::PlacementDraft;
 use crate::placement::random::SplitMix;
 use crate::placement::separation::SeparationRule;
-use crate::placement::shares::Shares;
+use crate::placement::shares::{FEW_REPLICAS, SPREAD_FACTOR, Shares};
 
 /// The search is skipped above this many replicas, because greedy placement is then within 0.1% of
 /// the lower bound.
@@ -26,6 +26,13 @@ const RUNS: usize = 16;
 
 /// The number of runs if no balance exists, and the search can only reduce the imbalance.
 const RUNS_WITHOUT_BALANCE: usize = 4;
+
+/// The number of extra runs for few replicas on unequal or restricted members.
+const WIDE_RUNS: usize = 16;
+const WIDE_ATTEMPTS: usize = 6_000;
+
+/// The highest initial threshold of those runs, in average replicas on the smallest member.
+const WIDE_THRESHOLD: i128 = 4 * SPREAD_FACTOR as i128;
 
 /// The range of the penalty per byte of imbalance, in sixteenths of a moved byte. The penalty rises
 /// while members are unbalanced and falls otherwise, which keeps the search near the feasible
@@ -72,6 +79,23 @@ pub(crate) fn improve(
             break;
         }
         search.run(attempts, mean_size >> (run % 2));
+    }
+
+    // A small member may have to trade one replica for several, and a restricted one may need a
+    // chain of moves. Each single step looks worse, so only a higher threshold gets past it.
+    let size_ratio = i128::from(shares.size_ratio());
+    let is_uneven = size_ratio > 1 || layout.is_restricted();
+
+    // A member that only sends loses its share with each trade, so the next pass would differ.
+    let has_fixed_shares =
+        layout.members().iter().all(|member| member.move_role != MoveRole::SourceOnly);
+    if is_uneven && has_fixed_shares && layout.replica_count() <= FEW_REPLICAS {
+        for run in 0..WIDE_RUNS {
+            if search.score.violation == 0 {
+                break;
+            }
+            search.run(WIDE_ATTEMPTS, (mean_size * size_ratio * WIDE_THRESHOLD) >> (run % 4 * 2));
+        }
     }
 }
 
@@ -173,12 +197,14 @@ impl LocalSearch<'_, '_> {
         for (held, step) in held_before.iter_mut().zip(change) {
             *held = self.draft.held[step.to as usize];
         }
-        let mut worse = 0;
+        let mut worse = -self.spread_violation();
         for step in change {
             worse -= self.violation(step.from) + self.violation(step.to);
             self.draft.assign(step.replica, step.to);
             worse += self.violation(step.from) + self.violation(step.to);
         }
+        worse += self.spread_violation();
+
         let is_valid = |(step, before): (&TargetChange, u64)| {
             self.draft.can_move(self.rule, step.replica, step.to)
                 && (self.draft.held[step.to as usize] <= before || self.draft.has_room(step.to, 0))
@@ -191,6 +217,10 @@ impl LocalSearch<'_, '_> {
         } else {
             change.iter().for_each(|step| self.draft.assign(step.replica, step.from));
         }
+    }
+
+    fn spread_violation(&self) -> i128 {
+        self.shares.spread_violation(&self.draft.held).cast_signed()
     }
 
     fn violation(&self, member: u32) -> i128 {
