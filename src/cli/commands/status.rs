@@ -116,7 +116,8 @@ pub(crate) fn run(options: &StatusOptions, env: &CommandEnv) -> Result<Exit, Com
         }
         screen.json_pretty(&document);
     } else {
-        screen.print(&render::status::text(stack, desired, observed, screen.paint));
+        let text = render::status::text(stack, desired, observed, screen.paint);
+        screen.print(&source.invocation.expand_commands(&text));
         screen.print(&render::status::notes(&warnings));
         if let Some(runs) = &runs {
             screen.print(&render::status::unattended::text(runs, &source.invocation));

@@ -244,10 +244,16 @@ fn note_other_databases(input: &PlanInput<'_>, cluster: &ClusterModel<'_>, found
         0 => String::new(),
         _ => format!(" That applies to {}.", quoted_names(others)),
     };
-    let text = format!(
-        "A database without `pools` can use every storage pool of {0}: {pools}.{examples} To \
-         choose its pools, set `pools` in [{0}.database.NAME].",
-        cluster.address
-    );
+    let address = &cluster.address;
+    let text = match cluster.declared.engine.dialect() {
+        // tsinfra refuses `pools` for these dialects.
+        Some(dialect) if !dialect.is_default() => {
+            format!("Every database can use every storage pool of {address}: {pools}.")
+        }
+        Some(_) | None => format!(
+            "A database without `pools` can use every storage pool of {address}: \
+             {pools}.{examples} To choose its pools, set `pools` in [{address}.database.NAME]."
+        ),
+    };
     found.note_for(cluster.sets(), text);
 }
