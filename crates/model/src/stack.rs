@@ -477,6 +477,11 @@ impl Cluster {
         }
     }
 
+    /// True if any database sets `pools`.
+    pub fn has_database_pools(&self) -> bool {
+        self.databases.values().any(|database| !database.pools.is_empty())
+    }
+
     /// True if the Secret holds the password of the administrator or of a user.
     pub fn uses_secret(&self, secret: &str) -> bool {
         self.credentials.as_deref() == Some(secret)

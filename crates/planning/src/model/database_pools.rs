@@ -31,7 +31,7 @@ impl<'a> ClusterModel<'a> {
     }
 
     pub fn has_database_pools(&self) -> bool {
-        self.database_pools().next().is_some()
+        self.declared.has_database_pools()
     }
 
     /// The storage pools that may hold a database's data.

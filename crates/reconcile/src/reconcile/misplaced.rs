@@ -48,7 +48,7 @@ impl Reconciler<'_> {
         let stack = request.planning.stack;
         let replaced = request.planning.operation.replaced_pod();
         let can_be_misplaced = stack.clusters.values().any(|cluster| match replaced {
-            Some(_) => cluster.databases.values().any(|database| !database.pools.is_empty()),
+            Some(_) => cluster.has_database_pools(),
             None => cluster.pools.values().any(|pool| pool.role == Role::Compute),
         });
         if !can_be_misplaced {

@@ -93,35 +93,59 @@ fn totals(plan: &Plan) -> Markup {
     let objects = objects.into_iter().filter(|(count, _, always, _)| *always || *count > 0);
     let own = plan.impact();
     let total = &plan.total_impact();
-    let figure = |verb: &str, amount: fn(&Impact) -> String, is_some: bool, class| {
-        let (value, mark) = match amount(total) {
-            _ if plan.has_unknown_stages() && !is_some => ("unknown".to_owned(), ""),
-            value if plan.has_unknown_stages() => (value, " (at least)"),
-            value if value == amount(&own) => (value, ""),
-            value => (value, " (forecast)"),
-        };
-        if verb == "move" && plan.has_uncertain_moves && !is_some {
-            return ("unknown".to_owned(), "of data to move".to_owned(), is_some, class);
-        }
-        if verb == "delete" && is_some && !total.loses_data() {
-            return (value, format!("to delete, drained first{mark}"), is_some, class);
-        }
-        (value, format!("of data to {verb}{mark}"), is_some, class)
-    };
-    let data = [
-        figure("move", moved_amount, total.moves_data(), "changes"),
-        figure("delete", deleted_amount, total.deletes_data(), "goes"),
-    ];
+    let data = [moved_figure(plan, &own, total), deleted_figure(plan, &own, total)];
     html! {
         dl.figures {
             @for (count, what, _, class) in objects {
                 div class=[(count > 0).then_some(class)] { dt { (what) } dd { (number(count)) } }
             }
             div { dt { @if sum.steps == 1 { "step" } @else { "steps" } } dd { (number(sum.steps)) } }
-            @for (amount, what, is_some, class) in data {
-                div class=[is_some.then_some(class)] { dt { (what) } dd { (capitalized(&amount)) } }
+            @for DataFigure { amount, caption, class } in data {
+                div class=[class] { dt { (caption) } dd { (capitalized(&amount)) } }
             }
         }
+    }
+}
+
+struct DataFigure {
+    amount: String,
+    caption: String,
+    /// The CSS class that highlights an amount above zero.
+    class: Option<&'static str>,
+}
+
+fn moved_figure(plan: &Plan, own: &Impact, total: &Impact) -> DataFigure {
+    let moves_data = total.moves_data();
+    let (amount, mark) = if plan.has_uncertain_moves && !moves_data {
+        ("unknown".to_owned(), "")
+    } else {
+        with_certainty(plan, &moved_amount(own), moved_amount(total), moves_data)
+    };
+
+    let caption = format!("of data to move{mark}");
+    DataFigure { amount, caption, class: moves_data.then_some("changes") }
+}
+
+fn deleted_figure(plan: &Plan, own: &Impact, total: &Impact) -> DataFigure {
+    let deletes_data = total.deletes_data();
+    let (amount, mark) =
+        with_certainty(plan, &deleted_amount(own), deleted_amount(total), deletes_data);
+
+    let caption = if deletes_data && !total.loses_data() {
+        format!("to delete, drained first{mark}")
+    } else {
+        format!("of data to delete{mark}")
+    };
+    DataFigure { amount, caption, class: deletes_data.then_some("goes") }
+}
+
+/// Returns the amount of the whole change, and the words that mark it as a minimum or a forecast.
+fn with_certainty(plan: &Plan, own: &str, total: String, is_some: bool) -> (String, &'static str) {
+    match (plan.has_unknown_stages(), is_some) {
+        (true, false) => ("unknown".to_owned(), ""),
+        (true, true) => (total, " (at least)"),
+        (false, _) if total == own => (total, ""),
+        (false, _) => (total, " (forecast)"),
     }
 }
 

@@ -61,9 +61,8 @@ pub fn clusters_needing_replica_map(
         let adds_replicas = databases.any(|(name, declared)| {
             reported.databases.get(name).is_some_and(|current| current.replicas < declared.replicas)
         });
-        let places_databases = stack.clusters.get(*name).is_some_and(|cluster| {
-            cluster.databases.values().any(|database| !database.pools.is_empty())
-        });
+        let places_databases =
+            stack.clusters.get(*name).is_some_and(|cluster| cluster.has_database_pools());
         adds_replicas
             || places_databases
             || has_storage_changes(stack, operation, desired, observed, cluster)
