@@ -204,3 +204,28 @@ fn shared_class_outlives_its_owner() {
     destroy_all(&world, &owner);
     assert!(!world.snapshot().objects.contains_key(&class));
 }
+
+#[test]
+fn backup_on_unshared_openebs_volumes_gets_a_warning() {
+    let backup = "[backup.nightly]\ncluster = \"db\"\nrepository = \"s3:https://s3.example/b\"\nsecret = \"login\"\n";
+    let warns = |world: &Sandbox, text: &str| {
+        plan(world, &stack(text)).note_lines().iter().any(|note| note.contains("`shared: \"yes\"`"))
+    };
+
+    for driver in ["local.csi.openebs.io", "zfs.csi.openebs.io"] {
+        let world = sandbox();
+        let tier = |keys: &str| changed(STACK, "class = \"local-storage\"", keys);
+        let unshared = tier(&format!("provisioner = \"{driver}\""));
+        let shared = tier(&format!("provisioner = \"{driver}\"\nparameters = {{ shared = \"yes\" }}"));
+        assert!(!warns(&world, &unshared));
+        assert!(!warns(&world, &format!("{shared}{backup}")));
+        assert!(warns(&world, &format!("{unshared}{backup}")));
+
+        let class = json!({ "provisioner": driver, "reclaimPolicy": "Retain" });
+        create(&world, ObjectKey::cluster_scoped(Kind::StorageClass, "local-storage"), class);
+        assert!(warns(&world, &format!("{STACK}{backup}")));
+
+        apply_all(&world, &stack(&format!("{unshared}{backup}")));
+        assert!(!warns(&world, &format!("{unshared}{backup}")));
+    }
+}

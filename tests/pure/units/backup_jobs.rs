@@ -76,10 +76,10 @@ fn every_job_gets_the_settings() {
         assert_eq!(metadata["labels"]["team"], "plant");
         assert_eq!(metadata["annotations"]["contact"], "oncall");
         assert_eq!(metadata["annotations"]["karpenter.sh/do-not-disrupt"], "true");
-        assert_eq!(
-            metadata["annotations"]["cluster-autoscaler.kubernetes.io/safe-to-evict"],
-            "false"
-        );
+        // GKE Autopilot cannot schedule a pod that has both.
+        let is_protected =
+            metadata["annotations"]["cluster-autoscaler.kubernetes.io/safe-to-evict"] == "false";
+        assert_eq!(is_protected, spec["affinity"]["podAffinity"].is_null());
         assert_eq!(
             (&spec["priorityClassName"], &spec["serviceAccountName"]),
             (&json!("backups"), &account)

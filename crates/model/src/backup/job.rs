@@ -11,7 +11,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::worker::{CONTAINER, SCRIPT};
 use crate::k8s::fields::hex;
-use crate::k8s::job::JobBuilder;
+use crate::k8s::job::{ANNOTATION_SAFE_TO_EVICT, JobBuilder};
 use crate::k8s::object::{ANNOTATION_CONTAINER, Kind, LABEL_HOSTNAME, ObjectKey};
 use crate::k8s::version::{KubernetesFeature, KubernetesVersion};
 use crate::k8s::views::PodView;
@@ -172,8 +172,17 @@ fn build(job: &ObjectKey, setting: JobSetting<'_>, inherited: &Value, node: JobN
     };
     let namespace = job.namespace.as_deref().unwrap_or_default();
     let mut manifest = builder.job(namespace, |_| job.name.clone());
-    manifest["spec"]["template"]["metadata"]["annotations"][ANNOTATION_CONTAINER] =
-        json!(CONTAINER);
+
+    let annotations = &mut manifest["spec"]["template"]["metadata"]["annotations"];
+    annotations[ANNOTATION_CONTAINER] = json!(CONTAINER);
+    // GKE Autopilot gives a pod with this annotation an extended run time, on a separate node
+    // (https://cloud.google.com/kubernetes-engine/docs/how-to/extended-duration-pods).
+    if matches!(node, JobNode::Fixed)
+        && let Some(annotations) = annotations.as_object_mut()
+    {
+        annotations.remove(ANNOTATION_SAFE_TO_EVICT);
+    }
+
     setting.options.apply(&mut manifest, node);
     manifest
 }

@@ -4,6 +4,9 @@ use serde_json::{Value, json};
 
 use super::object::{Kind, Labels};
 
+/// The value `false` keeps Cluster Autoscaler from evicting a pod.
+pub const ANNOTATION_SAFE_TO_EVICT: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
+
 pub struct JobBuilder<'a> {
     /// The labels of the Job and of its pod.
     pub labels: Labels,
@@ -79,7 +82,7 @@ fn undisturbed(mut job: Value) -> Value {
     let pod = &mut job["spec"]["template"]["metadata"];
     pod["labels"]["sidecar.istio.io/inject"] = json!("false");
     pod["annotations"]["linkerd.io/inject"] = json!("disabled");
-    pod["annotations"]["cluster-autoscaler.kubernetes.io/safe-to-evict"] = json!("false");
+    pod["annotations"][ANNOTATION_SAFE_TO_EVICT] = json!("false");
     pod["annotations"]["karpenter.sh/do-not-disrupt"] = json!("true");
     job
 }

@@ -73,6 +73,7 @@ const BEFORE_STEPS: &[Check] = &[
     Check::Cluster(stale_claims::check),
     Check::Cluster(databases::release_limits::warn_no_backups),
     Check::Cluster(databases::backup_changes::report),
+    Check::Cluster(storage::shared_mounts::warn),
     Check::Cluster(databases::cluster_files::warn_slices),
     Check::Cluster(databases::release_limits::warn_unchecked_upgrade),
     Check::Stack(database_identity::check),

@@ -52,6 +52,7 @@ view! {
 view! {
     StorageClassView {
         provisioner: Option<&'a str> = "/provisioner",
+        shared_parameter: Option<&'a str> = "/parameters/shared",
         binding_mode: Option<&'a str> = "/volumeBindingMode",
         reclaim_policy: Option<&'a str> = "/reclaimPolicy",
     }

@@ -12,5 +12,5 @@ pub mod missing_volumes;
 pub mod kept_data;
 pub mod interrupted_destroy;
 pub mod stranded;
-
+pub mod shared_mounts;
 pub mod reclaim;
