@@ -229,3 +229,27 @@ fn backup_on_unshared_openebs_volumes_gets_a_warning() {
         assert!(!warns(&world, &format!("{unshared}{backup}")));
     }
 }
+
+#[test]
+fn local_volume_needs_the_hostname_label_of_its_node() {
+    let world = sandbox();
+    let node = ObjectKey::cluster_scoped(Kind::Node, "worker-1");
+    let labels = json!({ "metadata": { "labels": { "kubernetes.io/hostname": "rack-7" } } });
+    edit(&world, "kubelet", &node, labels);
+    let on = |node: &str| {
+        let volumes = (0..4).map(|disk| {
+            format!("{{ node = \"{node}\", path = \"/mnt/{disk}\", capacity = \"20Gi\" }}")
+        });
+        let tier = format!("kind = \"local\"\nvolumes = [{}]", Vec::from_iter(volumes).join(", "));
+        stack(&changed(STACK, "kind = \"csi\"\nclass = \"local-storage\"", &tier))
+    };
+
+    let refused = plan(&world, &on("worker-1"));
+    let [Refusal { rule: Rule::Node, help, .. }] = refused.refusals.as_slice() else {
+        panic!("{:#?}", refused.refusals)
+    };
+    assert_eq!(help, "set `node = \"rack-7\"` in those volumes");
+
+    apply_all(&world, &on("rack-7"));
+    assert_eq!(node_of(&world, "db-data-0"), "worker-1");
+}

@@ -3,12 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tsinfra_model::k8s::object::{Kind, LABEL_STACK, LABEL_TIER, ObjectKey};
+use tsinfra_model::k8s::object::{Kind, LABEL_HOSTNAME, LABEL_STACK, LABEL_TIER, ObjectKey};
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::fix::KubectlCall;
 use tsinfra_model::plan::rule::Rule;
 
-use crate::desired::labels;
+use crate::desired::{labels, storage};
 use crate::planner::facts::storage::directories;
 use crate::planner::facts::storage::directories::VolumeDirectory;
 use crate::planner::findings::Findings;
@@ -34,6 +34,10 @@ pub fn check(input: &PlanInput<'_>) -> Findings {
                 None => {
                     let tier = labels::tier_of(&object.manifest).unwrap_or_default();
                     missing.entry(tier).or_default().insert(node);
+                }
+                Some(live) if !is_hostname(input, node) => {
+                    let tier = labels::tier_of(&object.manifest).unwrap_or_default();
+                    refuse_node_name(input, &mut found, tier, node, live);
                 }
                 Some(live) if live.as_node().is_cordoned() => {
                     found.note(format!(
@@ -65,6 +69,30 @@ pub fn check(input: &PlanInput<'_>) -> Findings {
         );
     }
     found
+}
+
+fn is_hostname(input: &PlanInput<'_>, name: &str) -> bool {
+    storage::resolve_hostname(input.observed, name).is_some_and(|hostname| hostname == name)
+}
+
+/// A volume's node affinity matches the hostname label, which can differ from the Node's name.
+fn refuse_node_name(
+    input: &PlanInput<'_>,
+    found: &mut Findings,
+    tier: &str,
+    name: &str,
+    node: &LiveObject,
+) {
+    let hostname = node.label(LABEL_HOSTNAME).unwrap_or_default();
+    found.block(
+        input.stack.tier_address(tier),
+        Rule::Node,
+        format!(
+            "no member could use the volumes on `{name}`. A volume selects its node by the label \
+             {LABEL_HOSTNAME}, which is `{hostname}` on that node"
+        ),
+        format!("set `node = \"{hostname}\"` in those volumes"),
+    );
 }
 
 #[derive(Default)]
