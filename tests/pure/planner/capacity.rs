@@ -82,3 +82,19 @@ fn no_warning_without_nodes() {
         0
     );
 }
+
+/// Five nodes have room for one large member each, and three of them are taken.
+#[test]
+fn migration_needs_room_for_the_old_and_the_new_members() {
+    let (world, large) = (sandbox(), STACK.replacen("memory = \"8Gi\"", "memory = \"100Gi\"", 1));
+    apply_all(&world, &stack(&large));
+    let warning = |text: &str| {
+        let notes = plan(&world, &stack(text)).note_lines();
+        notes.into_iter().find(|note| note.contains("can stay Pending"))
+    };
+
+    let migration = warning(&large.replace("pool.data]", "pool.next]")).unwrap();
+    assert!(migration.contains("adds 3 pods") && migration.contains("room for 2."), "{migration}");
+    assert_eq!(warning(&STACK.replace("pool.data]", "pool.next]")), None);
+    assert_eq!(warning(&large.replace("100Gi", "101Gi")), None, "a restart frees its own room");
+}

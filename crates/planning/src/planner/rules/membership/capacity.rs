@@ -1,20 +1,22 @@
 //! Warns about pods that fit on no Kubernetes node. This is not a refusal, because a cluster
-//! autoscaler may add a larger node once the pods are Pending.
+//! autoscaler may add a node once the pods are Pending.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tsinfra_model::k8s::scheduling;
 use tsinfra_model::k8s::views::JobView;
 use tsinfra_model::observed::node_size::NodeSize;
 use tsinfra_model::stack::Pool;
-use tsinfra_model::wording::bytes;
+use tsinfra_model::wording::{bytes, count};
 
 use crate::desired::unattended::cron_job_key;
+use crate::model::pool::PoolModel;
 use crate::planner::findings::Findings;
 use crate::planner::input::PlanInput;
-use crate::planner::rules::objects::admission::pools_with_new_pods;
+use crate::planner::rules::objects::admission::{pod_usage, pools_with_new_pods};
 
-/// Warns about pools whose new pods are too large for every eligible node.
+/// Warns about pools whose new pods are too large for every eligible node, or for the room that the
+/// stack's running members leave.
 pub fn warn(input: &PlanInput<'_>) -> Findings {
     let mut found = Findings::default();
     let pools = pools_with_new_pods(input.stack, input.desired, input.observed);
@@ -33,10 +35,66 @@ pub fn warn(input: &PlanInput<'_>) -> Findings {
                     pool.address
                 ),
             );
+        } else {
+            found.merge(warn_occupied(input, pool));
         }
     }
     found.merge(warn_unattended(input));
     found
+}
+
+/// New members start before old members leave, so a pool migration needs room for both. The pods of
+/// other applications are unknown, so the real room can only be smaller.
+fn warn_occupied(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
+    let mut found = Findings::default();
+    let joining = pool.members.iter().filter(|member| member.node.is_none()).count();
+    let used = requests_by_node(input);
+    if used.is_empty() {
+        return found;
+    }
+
+    let (cpu, memory) = pool.declared.pod_requests();
+    let mut room = Vec::new();
+    for (key, node) in input.observed.nodes() {
+        if scheduling::rejection(pool.template(), &node.value).is_some() {
+            continue;
+        }
+        let Some(size) = NodeSize::of(node) else { return found };
+        let (used_cpu, used_memory) = used.get(key.name.as_str()).copied().unwrap_or_default();
+        let by_cpu = size.cpu_milli.saturating_sub(used_cpu) / cpu.max(1);
+        let by_memory = size.memory_bytes.saturating_sub(used_memory) / memory.max(1);
+        room.push(usize::try_from(by_cpu.min(by_memory)).unwrap_or(usize::MAX).min(joining));
+    }
+
+    // Other rules report a pool without any eligible node.
+    let fitting: usize = room.iter().sum();
+    if fitting < joining && !room.is_empty() {
+        let text = format!(
+            "members of {} can stay Pending for lack of CPU or memory. The pool adds {}, each with \
+             requests of {} CPUs and {}. Beside the running members, the Kubernetes nodes have \
+             room for {fitting}. Add a node, or reduce the pool's `resources`.",
+            pool.address,
+            count(joining, "pod"),
+            format_cpus(cpu),
+            bytes(memory),
+        );
+        found.warn_for([&pool.stateful_set], text);
+    }
+    found
+}
+
+/// Sums the requests of the stack's scheduled members, in millicores and bytes.
+fn requests_by_node<'a>(input: &PlanInput<'a>) -> BTreeMap<&'a str, (u64, u64)> {
+    let mut used: BTreeMap<&str, (u64, u64)> = BTreeMap::new();
+
+    for (_, pod) in input.model.rosters().flat_map(|roster| roster.pods()) {
+        let Some(node) = pod.as_pod().node_name() else { continue };
+        let (cpu, memory) = used.entry(node).or_default();
+        let milli = |resource| u64::try_from(pod_usage(&pod.value, resource)).unwrap_or(u64::MAX);
+        *cpu = cpu.saturating_add(milli("cpu"));
+        *memory = memory.saturating_add(milli("memory") / 1000);
+    }
+    used
 }
 
 fn warn_unattended(input: &PlanInput<'_>) -> Findings {

@@ -209,7 +209,7 @@ fn parse_resource_list(list: &str) -> Option<BTreeMap<&str, u128>> {
 
 /// A pod's usage of a quota resource, in thousandths. Init containers other than sidecars finish
 /// before the main containers start.
-fn pod_usage(pod: &Value, resource: &str) -> u128 {
+pub fn pod_usage(pod: &Value, resource: &str) -> u128 {
     if matches!(resource, "pods" | "count/pods") {
         return 1000;
     }
