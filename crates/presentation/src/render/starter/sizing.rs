@@ -145,7 +145,8 @@ fn members(role: Role, redundancy: Redundancy) -> usize {
 
 fn volume_size(role: Role, redundancy: Redundancy) -> &'static str {
     match redundancy {
-        _ if !role.stores_data() => "10Gi",
+        // The default disk types of Alibaba Cloud start at 20 GiB.
+        _ if !role.stores_data() => "20Gi",
         Redundancy::SingleNode => "20Gi",
         Redundancy::ThreeNodes => "100Gi",
     }
