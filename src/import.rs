@@ -167,7 +167,11 @@ async fn read_namespace(world: &dyn World, namespace: &str) -> Result<Observed, 
     let classes = classes
         .filter(|class| !class.is_empty())
         .map(|name| ObjectKey::cluster_scoped(Kind::StorageClass, name));
-    let gets: BTreeSet<ObjectKey> = maps.chain(classes).collect();
+    let volumes = observed
+        .of_kind(Kind::PersistentVolumeClaim)
+        .filter_map(|(_, claim)| claim.as_claim().volume_name())
+        .map(|name| ObjectKey::cluster_scoped(Kind::PersistentVolume, name));
+    let gets: BTreeSet<ObjectKey> = maps.chain(classes).chain(volumes).collect();
     let more = world
         .observe(&ReadScope { gets: gets.into_iter().collect(), ..ReadScope::default() })
         .await?;

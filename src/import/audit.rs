@@ -5,6 +5,7 @@ use db_engine::drivers::driver;
 use db_engine::engine::{Login, host};
 
 use super::{FoundCluster, FoundPool};
+use crate::diagnosis::affinity::is_unpinned;
 use crate::k8s::object::Kind;
 use crate::names;
 use crate::observed::foreign::{self, owners};
@@ -34,6 +35,7 @@ struct Audit<'a> {
 pub(super) fn findings(found: &FoundCluster<'_>, stack: &Stack) -> Vec<AuditFinding> {
     let Some(cluster) = stack.clusters.values().next() else { return Vec::new() };
     let mut audit = Audit { found, stack, cluster, findings: Vec::new() };
+    found.pools.iter().for_each(|pool| audit.host_paths(pool));
     audit.objects();
     found.pools.iter().for_each(|pool| audit.leftovers(pool));
     audit.redundancy();
@@ -45,6 +47,26 @@ pub(super) fn findings(found: &FoundCluster<'_>, stack: &Stack) -> Vec<AuditFind
 impl Audit<'_> {
     fn add(&mut self, problem: String, next: impl Into<String>) {
         self.findings.push(AuditFinding { problem, next: next.into() });
+    }
+
+    fn host_paths(&mut self, pool: &FoundPool<'_>) {
+        let (observed, set) = (self.found.observed, pool.set.key);
+        let mut claims = (0..pool.nodes).flat_map(|ordinal| self.stack.names.claims(set, ordinal));
+        let has_unpinned_volume = claims.any(|claim| {
+            observed.objects.volumes_for(&claim).any(|(_, volume)| is_unpinned(&volume.value))
+        });
+
+        if has_unpinned_volume {
+            self.add(
+                format!(
+                    "The hostPath volumes of {} have no node affinity. Kubernetes can restart a \
+                     member on a node without its data.",
+                    set.name
+                ),
+                "If Kubernetes has several nodes, the first apply pins each volume to its \
+                 member's node. Do not delete a pod or drain a node before that.",
+            );
+        }
     }
 
     fn objects(&mut self) {

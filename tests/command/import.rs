@@ -154,3 +154,29 @@ fn import_keeps_an_image_digest() {
     let text = tsinfra(folder.path(), "import - -n tsdb --name plant", 0);
     assert!(text.contains("\"3.3.6.6@sha256:aaaa"), "{text}");
 }
+
+#[test]
+fn imported_host_path_volumes_are_reported_and_pinned() {
+    let folder = installed(layouts::LAYOUTS[0].1);
+    let folder = folder.path();
+    let open = || Sandbox::open(&folder.join(".tsinfra")).expect("a sandbox");
+    open().modify_cluster(|cluster| {
+        for key in cluster.keys_of(Kind::PersistentVolume) {
+            let live = cluster.objects.get_mut(&key).expect("a volume");
+            let spec = &mut std::sync::Arc::make_mut(live).value_mut()["spec"];
+            spec["hostPath"] = json!({ "path": format!("/data/{}", key.name) });
+            spec.as_object_mut().expect("a spec").remove("csi");
+        }
+    });
+
+    let report = tsinfra(folder, "import stack.toml -n tsdb --name plant", 0);
+    assert!(unwrap_lines(&report).contains("hostPath volumes of datanode have no"), "{report}");
+    let apply = report.lines().last().and_then(|it| it.trim().strip_prefix("tsinfra "));
+    tsinfra(folder, &format!("{} --auto-approve", apply.expect("a command")), 0);
+
+    let cluster = open().snapshot();
+    assert_eq!(cluster.keys_of(Kind::PersistentVolume).len(), cluster.keys_of(Kind::Pod).len());
+    for (key, volume) in cluster.of_kind(Kind::PersistentVolume) {
+        assert!(volume["spec"]["nodeAffinity"].is_object(), "{key}");
+    }
+}

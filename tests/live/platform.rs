@@ -188,3 +188,54 @@ fn delete_path(stage: &KubernetesEnv, path: &str) {
         let _: Value = client.request(request).await.expect("a deletion");
     });
 }
+
+/// The API server accepts a first node affinity for a bound volume, and the scheduler obeys it.
+#[test]
+#[ignore = ".ci/run plane"]
+fn host_path_volumes_are_pinned() {
+    let stage = KubernetesEnv::enter("pinned");
+    let class = json!({
+        "metadata": { "name": "host-paths" },
+        "provisioner": "kubernetes.io/no-provisioner",
+        "reclaimPolicy": "Retain",
+        "volumeBindingMode": "WaitForFirstConsumer",
+    });
+    stage.create("/apis/storage.k8s.io/v1/storageclasses", &class);
+    for number in 0..4 {
+        let spec = json!({
+            "capacity": { "storage": "30Gi" },
+            "accessModes": ["ReadWriteOnce"],
+            "storageClassName": "host-paths",
+            "hostPath": { "path": format!("/srv/pinned/{number}") },
+        });
+        let volume = json!({ "metadata": { "name": format!("host-path-{number}") }, "spec": spec });
+        stage.create("/api/v1/persistentvolumes", &volume);
+    }
+
+    let stack = include_str!("stacks/host-paths.toml");
+    let placement = || {
+        let seen = stage.observe(&ReadScope {
+            gets: (0..4)
+                .map(|it| ObjectKey::cluster_scoped(Kind::PersistentVolume, format!("host-path-{it}")))
+                .chain((0..3).map(|it| ObjectKey::namespaced(Kind::Pod, "pinned", format!("db-data-{it}"))))
+                .collect(),
+            ..ReadScope::default()
+        });
+        let nodes = seen.of_kind(Kind::Pod).map(|(key, pod)| {
+            let claim = ObjectKey::namespaced(Kind::PersistentVolumeClaim, "pinned", format!("data-{}", key.name));
+            let (_, volume) = seen.objects.volumes_for(&claim).next().expect("a bound volume");
+            assert_eq!(volume.as_volume().first_node(), pod.as_pod().node_name(), "{key}");
+            pod.as_pod().node_name().expect("a node").to_owned()
+        });
+        Vec::from_iter(nodes)
+    };
+
+    run(&stage, stack, &["apply", "--auto-approve"], 0, &["pin the volume of"]);
+    let before = placement();
+    assert_eq!(before.len(), 3);
+
+    run(&stage, stack, &["restart", "stack.toml", "cluster.db.pool.data", "--auto-approve"], 0, &[]);
+    assert_eq!(placement(), before);
+    run(&stage, stack, &["plan", "--detailed-exitcode"], 0, &[]);
+    stage.tsinfra(&["destroy", "--auto-approve"]);
+}

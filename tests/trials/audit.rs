@@ -10,6 +10,7 @@ mod exemptions;
 mod failures;
 mod fulfillment;
 mod history;
+mod host_paths;
 mod impact;
 mod layout;
 mod records;
@@ -124,6 +125,18 @@ fn databases_stay_on_their_pools() {
 #[ignore = ".ci/explore fast"]
 fn placed_histories_have_no_false_statement() {
     audit_new(Mix::PLACED);
+}
+
+#[test]
+#[ignore = ".ci/run fast"]
+fn members_stay_with_their_host_paths() {
+    audit(generated(0..20), Mix::HOST_PATHS);
+}
+
+#[test]
+#[ignore = ".ci/explore fast"]
+fn host_path_histories_have_no_false_statement() {
+    audit_new(Mix::HOST_PATHS);
 }
 
 #[test]

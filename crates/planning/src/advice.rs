@@ -11,6 +11,7 @@ mod nodes;
 mod placement;
 mod problem;
 mod scaled_away;
+mod unpinned;
 mod upgrade;
 pub mod replication;
 mod spread;

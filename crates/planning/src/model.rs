@@ -17,6 +17,7 @@ pub mod irrecoverable;
 pub mod upgrade;
 pub mod replication;
 pub mod retained;
+pub mod unpinned;
 pub mod tolerance;
 pub mod concerns;
 

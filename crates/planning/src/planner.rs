@@ -4,11 +4,12 @@
 //! [`plan_selection`] takes these stages in order:
 //!
 //! 1. If the stack must first take over its objects, the plan does only that.
-//! 2. A cluster whose database needs a recovery gets only that recovery.
-//! 3. The other clusters get the request (`plan_request`). The operation adds its steps, the
+//! 2. If running members have `hostPath` volumes without a node affinity, the plan only pins them.
+//! 3. A cluster whose database needs a recovery gets only that recovery.
+//! 4. The other clusters get the request (`plan_request`). The operation adds its steps, the
 //!    safeguards go before them, and the rules review the whole draft. For an apply or a destroy,
 //!    `finish` then reduces the draft to the selection, and checks what remains.
-//! 4. If a restore must read its repository in a namespace that does not exist, the plan creates only
+//! 5. If a restore must read its repository in a namespace that does not exist, the plan creates only
 //!    that namespace.
 
 pub mod timeouts;
@@ -58,7 +59,9 @@ use crate::planner::rules::membership::{
 use crate::planner::rules::objects::{
     admission, consent, job_images, omissions, partial_plans, renamed, warnings,
 };
+use crate::planner::rules::storage::unpinned;
 use crate::planner::steps::ownership::{adopt, take_over};
+use crate::planner::steps::storage::pin_volumes;
 use crate::planner::steps::rebalance::place_databases;
 
 /// The dry runs that [`plan`] needs: new or changed objects, and one pod of each pool that gets new
@@ -96,6 +99,9 @@ pub fn plan_selection(input: &PlanInput<'_>, selection: &Selection) -> Plan {
         return plan;
     }
     let scope = PlanScope::new(input, selection);
+    if let Some(plan) = plan_pins(input, &scope) {
+        return plan;
+    }
     let Some(recovery) = plan_recovery(input, &scope, None) else {
         let request = plan_request(input, &scope);
         return plan_namespace(input, &request).unwrap_or(request);
@@ -121,6 +127,20 @@ fn plan_ownership(input: &PlanInput<'_>, selection: &Selection) -> Option<Plan> 
         return Some(seal(input, build(input, draft), &Selection::default()));
     }
     None
+}
+
+/// Plans only the node affinity of `hostPath` volumes, if any lack it. The next plan judges the
+/// request by the rules for local volumes.
+fn plan_pins(input: &PlanInput<'_>, scope: &PlanScope<'_>) -> Option<Plan> {
+    let mut draft = PlanDraft::new(input);
+    if !pin_volumes::steps(input, &mut draft, scope) {
+        return None;
+    }
+
+    // Every operation continues after this stage, also one that has no other follow-up plans.
+    let mut plan = seal(input, build(input, draft), scope.selection);
+    plan.follow_up.get_or_insert_default();
+    Some(plan)
 }
 
 /// Plans only the namespace, if a restore in `request` must read its repository before the cluster
@@ -255,6 +275,7 @@ fn build(input: &PlanInput<'_>, mut draft: PlanDraft) -> Plan {
 
 /// Completes a plan whose steps and refusals are final.
 fn seal(input: &PlanInput<'_>, mut plan: Plan, selection: &Selection) -> Plan {
+    plan.refusals.extend(unpinned::refuse_starts(input, &plan).refusals);
     state::record_progress(input, &mut plan);
     consent::redirect_to_apply(input, &mut plan.refusals);
     for refusal in &plan.refusals {

@@ -422,6 +422,9 @@ impl World for Sandbox {
                     volume::reclaim_patch(key, live, uid, claim, policy)
                 })
             }
+            Action::Pin { volume: key, uid, claim, hostname } => {
+                patch_with(cluster, key, |live| volume::pin_patch(key, live, uid, claim, hostname))
+            }
             Action::Reserve { volume: key, uid, claim } => {
                 patch_with(cluster, key, |live| volume::reserve_patch(key, live, uid, claim))
             }

@@ -64,6 +64,10 @@ pub(crate) async fn perform(
             let compute_patch = |live: &Value| volume::reclaim_patch(key, live, uid, claim, policy);
             merge_patch(api, "updating", key, IfMissing::Stale, &compute_patch).await
         }
+        Action::Pin { volume: key, uid, claim, hostname } => {
+            let compute_patch = |live: &Value| volume::pin_patch(key, live, uid, claim, hostname);
+            merge_patch(api, "pinning", key, IfMissing::Stale, &compute_patch).await
+        }
         Action::Reserve { volume: key, uid, claim } => {
             let compute_patch = |live: &Value| volume::reserve_patch(key, live, uid, claim);
             merge_patch(api, "reserving", key, IfMissing::Stale, &compute_patch).await

@@ -391,6 +391,7 @@ fn every_action_has_its_preconditions() {
             }
             Action::Hold { volume, uid, claim, .. }
             | Action::Reserve { volume, uid, claim }
+            | Action::Pin { volume, uid, claim, .. }
             | Action::SetReclaim { volume, uid, claim, .. } => {
                 let (object, uid, claim) = (volume.clone(), uid.clone(), claim.clone());
                 ("hold", has(&Expect::BelongsTo { object, uid, claim }))

@@ -11,7 +11,7 @@ use super::failures::Failure;
 use super::recovery::Engineer;
 use super::site::{Audit, Command, Site};
 use super::stacks;
-use super::{edits, failures};
+use super::{edits, failures, host_paths};
 
 const ROUNDS: usize = 2;
 
@@ -22,6 +22,8 @@ pub(super) struct Mix {
     failures_per_round: &'static [u32],
     /// One stack in this many places its databases on pools.
     placed_one_in: usize,
+    /// True if the pools use `hostPath` volumes, which may not be pinned yet.
+    has_host_paths: bool,
 }
 
 impl Mix {
@@ -29,15 +31,22 @@ impl Mix {
         clusters: &[1, 1, 2, 2, 2, 3],
         failures_per_round: &[0, 0, 1, 1, 2],
         placed_one_in: 8,
+        has_host_paths: false,
     };
     /// All failures and edits meet in one cluster, where they can block each other's fixes.
     pub(super) const DENSE: Self =
-        Self { clusters: &[1], failures_per_round: &[1, 1, 2, 2], placed_one_in: 8 };
+        Self { clusters: &[1], failures_per_round: &[1, 1, 2, 2], ..Self::BROAD };
     /// Every history starts with a database that moves to its pools, if the engine allows that.
     pub(super) const PLACED: Self =
-        Self { clusters: &[1], failures_per_round: &[0, 0, 1], placed_one_in: 1 };
+        Self { clusters: &[1], failures_per_round: &[0, 0, 1], placed_one_in: 1, ..Self::BROAD };
+    pub(super) const HOST_PATHS: Self =
+        Self { clusters: &[1], failures_per_round: &[0, 0, 1], has_host_paths: true, ..Self::BROAD };
 
     pub(super) fn stack(self, dice: &mut Dice) -> serde_json::Value {
+        if self.has_host_paths {
+            return host_paths::with_tier(stacks::random(dice, 1));
+        }
+
         let is_placed = dice.one_in(self.placed_one_in);
         if !is_placed && dice.one_in(10) {
             return stacks::one_node(dice);
@@ -76,6 +85,10 @@ fn rounds(choices: &mut Choices, site: &mut Site, mix: Mix) -> Audit {
     let unplaced = stacks::without_placed_databases(&site.document);
     if unplaced != site.document && !apply(site, &Command::Apply)? {
         site.document = unplaced;
+    }
+
+    if mix.has_host_paths && !choices.next(|dice| dice.one_in(4)) {
+        site.unpin_volumes();
     }
 
     let mut wiped = Vec::new();

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use tsinfra::advice::{self, Advice};
 use tsinfra::k8s::object::{Kind, LABEL_STOPPED, LABEL_ZONE};
 use tsinfra::plan::Refusal;
+use tsinfra::plan::actions::volume::node_affinity;
 use tsinfra::plan::fix::{Fix, KubectlCall, StackChange, Subcommand};
 use tsinfra::plan::invocation::Invocation;
 use tsinfra::plan::operation::Operation;
@@ -190,6 +191,11 @@ impl Engineer<'_> {
             KubectlCall::Rebind(key) => {
                 let patch =
                     json!({ "spec": { "claimRef": { "uid": null, "resourceVersion": null } } });
+                sandbox.modify_cluster(|world| world.edit_as("kubectl", key, &patch)).unwrap();
+            }
+            KubectlCall::Pin(key) => {
+                let affinity = node_affinity(self.site.data_nodes.of(key).ok_or("no node has data")?);
+                let patch = json!({ "spec": { "nodeAffinity": affinity } });
                 sandbox.modify_cluster(|world| world.edit_as("kubectl", key, &patch)).unwrap();
             }
             other => return Err(format!("the advice is no fix: {other:?}")),

@@ -1,5 +1,6 @@
 //! Histories in which tsinfra has made a false statement. The auditor supplies the assertions.
 
+mod host_paths;
 mod identity;
 mod incidents;
 mod notes;

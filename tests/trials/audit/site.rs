@@ -22,6 +22,7 @@ use tsinfra::stack::{BackupAt, Stack, Target};
 use tsinfra::survey::{PlanError, PlanRequest, plan_selection};
 
 pub(super) use super::commands::Command;
+use super::host_paths::DataNodes;
 use super::stacks::{self, NAMESPACE, names};
 use super::{exemptions, fulfillment, impact, layout};
 
@@ -75,6 +76,7 @@ pub(super) struct Site {
     pub(super) deleted_claims: Vec<String>,
     /// True once a history has injected a failure.
     pub(super) has_failed: bool,
+    pub(super) data_nodes: DataNodes,
     pub(super) log: Vec<String>,
 }
 
@@ -86,6 +88,7 @@ impl Site {
             document,
             deleted_claims: Vec::new(),
             has_failed: false,
+            data_nodes: DataNodes::default(),
         }
     }
 
@@ -96,11 +99,13 @@ impl Site {
             log: Vec::new(),
             deleted_claims: self.deleted_claims.clone(),
             has_failed: self.has_failed,
+            data_nodes: self.data_nodes.clone(),
         }
     }
 
     pub(super) fn stack(&self) -> Stack {
         let stack = stacks::parse(&self.document).expect("a valid stack");
+        self.provide_host_paths();
         self.sandbox.add_prerequisites(&Prerequisites::for_stack(&stack));
         stack
     }
@@ -138,6 +143,7 @@ impl Site {
         for applied in &run.applied {
             impact::audit_writes(command, applied)?;
             impact::audit_plan(applied)?;
+            self.data_nodes.audit(applied)?;
         }
         impact::audit_approvals(&run.applied)?;
 

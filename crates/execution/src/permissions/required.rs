@@ -76,6 +76,7 @@ impl PermissionCollector {
             | Action::Expand { claim: object, .. }
             | Action::Hold { volume: object, .. }
             | Action::SetReclaim { volume: object, .. }
+            | Action::Pin { volume: object, .. }
             | Action::Reserve { volume: object, .. }
             | Action::Purge { volume: object, .. }
             | Action::ResumeJob { job: object, .. } => self.add_verbs(object, &["get", "patch"]),

@@ -29,6 +29,13 @@ pub fn node_of_volume<'a>(observed: &'a Observed, volume: &'a Value) -> Option<&
     })
 }
 
+/// True for a `hostPath` volume without a node affinity. The scheduler mounts such a volume on any
+/// node, but only one node has its data.
+pub fn is_unpinned(volume: &Value) -> bool {
+    let volume = VolumeView(volume);
+    volume.host_path().is_some() && volume.node_terms().next().is_none()
+}
+
 fn node_with_label<'a>(observed: &'a Observed, label: &str, value: &'a str) -> Option<&'a str> {
     if label == LABEL_HOSTNAME || label == "metadata.name" {
         return Some(value);

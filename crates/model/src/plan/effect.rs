@@ -83,6 +83,8 @@ pub enum Reversibility {
     RangeSplit,
     /// A scale-out from fewer members than any scale-in can leave.
     FirstScaleOut,
+    /// The first node affinity of a volume.
+    Pin,
     /// A shorter retention, which takes effect with the next scheduled backup.
     BackupExpiry,
 }
@@ -191,6 +193,7 @@ impl Effect {
             Reversibility::Expansion
             | Reversibility::RangeSplit
             | Reversibility::FirstScaleOut
+            | Reversibility::Pin
             | Reversibility::BackupExpiry
             | Reversibility::Reversible => false,
         }
@@ -230,6 +233,7 @@ impl Reversibility {
             Self::GroupSplit => "vgroups cannot be merged",
             Self::RangeSplit => "the ranges of time-series tables never merge again",
             Self::FirstScaleOut => "the cluster cannot return to its current size",
+            Self::Pin => "the node affinity of a volume is immutable",
             Self::BackupExpiry => "the next scheduled backup then deletes backups",
         })
     }
@@ -286,6 +290,7 @@ impl Step {
             Action::Update { .. }
             | Action::Hold { .. }
             | Action::SetReclaim { .. }
+            | Action::Pin { .. }
             | Action::Reserve { .. }
             | Action::Relabel { .. }
             | Action::TakeOver { .. }

@@ -2,12 +2,17 @@
 
 use std::fmt;
 
+use super::actions::volume::node_affinity;
 use super::invocation::{kubectl, quoted};
 use super::{Connection, Refusal};
 use crate::k8s::object::{Kind, LABEL_FORCE_REMOVED, ObjectKey};
 use crate::stack::addresses::ResourceAddress;
 
 const UNBIND: &str = r#"'{"spec":{"claimRef":{"uid":null,"resourceVersion":null}}}'"#;
+
+/// Stands for a node that only the user can identify. It is not a valid label value, so recent
+/// versions of Kubernetes reject a command that still has it.
+pub const HOSTNAME_PLACEHOLDER: &str = "<HOSTNAME>";
 
 /// One thing for the user to do.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -63,6 +68,8 @@ pub enum KubectlCall {
     MarkFailed(ObjectKey),
     /// Lets a released volume bind to the next PVC with the name of its old one.
     Rebind(ObjectKey),
+    /// Gives a `hostPath` volume a node affinity. The user replaces [`HOSTNAME_PLACEHOLDER`].
+    Pin(ObjectKey),
     Scale {
         set: ObjectKey,
         replicas: u32,
@@ -258,6 +265,10 @@ impl KubectlCall {
                 format!("label --overwrite {} {LABEL_FORCE_REMOVED}=true", resource(key))
             }
             Self::Rebind(key) => format!("patch {} -p {UNBIND}", resource(key)),
+            Self::Pin(key) => {
+                let affinity = node_affinity(HOSTNAME_PLACEHOLDER);
+                format!(r#"patch {} -p '{{"spec":{{"nodeAffinity":{affinity}}}}}'"#, resource(key))
+            }
             Self::Scale { set, replicas } => {
                 format!("scale {} --replicas={replicas}", resource(set))
             }

@@ -231,6 +231,7 @@ pub fn required_effects(plan: &Plan, step: &Step) -> Option<BTreeSet<StepKind>> 
         | Action::ForceDeletePod { .. }
         | Action::Hold { .. }
         | Action::SetReclaim { .. }
+        | Action::Pin { .. }
         | Action::Reserve { .. }
         | Action::Purge { .. }
         | Action::Relabel { .. }

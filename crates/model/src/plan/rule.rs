@@ -78,7 +78,8 @@ rules! {
     LeavingClaim = "leaving-claim",
     /// A cluster, pool or tier cannot be renamed to the requested name.
     Moved = "moved",
-    /// A local volume refers to a Kubernetes node that does not exist.
+    /// A local volume refers to a Kubernetes node that does not exist, or a member could start on a
+    /// node that lacks the data of its `hostPath` volume.
     Node = "node",
     /// After a change of `user`, members could not write to the files on their volumes.
     Owner = "owner",

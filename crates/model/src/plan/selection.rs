@@ -478,6 +478,7 @@ fn is_performed(steps: &BTreeMap<StepId, Step>, key: &ObjectKey, change: &Change
         }
         Action::Execute { .. }
         | Action::Hold { .. }
+        | Action::Pin { .. }
         | Action::ResumeJob { .. }
         | Action::DeleteCompletedJob { .. }
         | Action::Orphan { .. }

@@ -3,7 +3,7 @@
 use tsinfra_model::k8s::object::Kind;
 use tsinfra_model::plan::invocation::Invocation;
 
-use super::{Advice, StatusAlert, disks, placement};
+use super::{Advice, StatusAlert, disks, placement, unpinned};
 use crate::model::concerns::{self};
 use crate::survey::StackSurvey;
 
@@ -28,6 +28,7 @@ pub fn all(survey: &StackSurvey, invocation: &Invocation) -> Vec<StatusAlert> {
         });
     }
     of_volumes.extend(disks::shortages(survey, invocation));
+    of_volumes.extend(unpinned::alerts(survey, invocation));
     of_members.extend(placement::alerts(survey, invocation));
     of_volumes.into_iter().chain(of_members).collect()
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use tsinfra_model::backup::cache;
-use tsinfra_model::diagnosis::affinity::node_of_claim;
+use tsinfra_model::diagnosis::affinity::{is_unpinned, node_of_claim};
 use tsinfra_model::k8s::kinds::KindListing;
 use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, LABEL_STACK, Labels, ObjectKey};
 use tsinfra_model::k8s::scheduling::{is_restricted, zone_of_volume};
@@ -77,7 +77,9 @@ pub fn needs_nodes(stack: &Stack, observed: &Observed) -> bool {
     let may_be_local = |(key, _): (&ObjectKey, &LiveObject)| {
         let mut volumes = observed.objects.volumes_for(key).map(|(_, volume)| &volume.value);
         node_of_claim(observed, key).is_some()
-            || volumes.any(|volume| is_restricted(volume) && zone_of_volume(volume).is_none())
+            || volumes.any(|volume| {
+                is_unpinned(volume) || is_restricted(volume) && zone_of_volume(volume).is_none()
+            })
     };
     !stack.storage.values().any(Tier::is_local) && claims.any(may_be_local)
 }

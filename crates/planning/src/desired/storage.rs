@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::{Value, json};
+use serde_json::json;
 use sha2::{Digest, Sha256};
 use tsinfra_model::k8s::fields::hex;
 use tsinfra_model::k8s::object::{
@@ -10,6 +10,7 @@ use tsinfra_model::k8s::object::{
 };
 use tsinfra_model::names;
 use tsinfra_model::observed::{LiveObject, Observed};
+use tsinfra_model::plan::actions::volume::node_affinity;
 use tsinfra_model::stack::{LocalVolume, Reclaim, Stack, Tier, TierKind, VolumeBindingMode};
 
 use super::labels;
@@ -169,8 +170,3 @@ fn persistent_volume(
     (key, DesiredObject::new(manifest, summary))
 }
 
-fn node_affinity(node: &str) -> Value {
-    json!({ "required": { "nodeSelectorTerms": [{
-        "matchExpressions": [{ "key": LABEL_HOSTNAME, "operator": "In", "values": [node] }],
-    }] } })
-}

@@ -57,8 +57,8 @@ pub fn intent(input: &PlanInput<'_>, plan: &Plan, parts: &ObjectOwners) -> Inven
     let remembered = RememberedDeletions::find(input, parts, is_targeted);
     inventory.items = refresh_items(input, inventory.items, &remembered);
     for step in plan.steps.values() {
-        // Changing the reclaim policy of a provisioned volume does not make the stack its owner.
-        let is_policy = matches!(step.action, Action::SetReclaim { .. });
+        // Changing the reclaim policy or the affinity of a volume does not make the stack its owner.
+        let is_policy = matches!(step.action, Action::SetReclaim { .. } | Action::Pin { .. });
         let Some(object) = step.action.object().filter(|key| key.kind.is_ownable() && !is_policy)
         else {
             continue;
@@ -76,6 +76,7 @@ pub fn intent(input: &PlanInput<'_>, plan: &Plan, parts: &ObjectOwners) -> Inven
             }
             Action::Hold { .. }
             | Action::SetReclaim { .. }
+            | Action::Pin { .. }
             | Action::Reserve { .. }
             | Action::ForceDeletePod { .. }
             | Action::Relabel { .. }

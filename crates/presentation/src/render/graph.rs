@@ -36,6 +36,7 @@ fn colour(step: &Step) -> &'static str {
         Action::Update { .. }
         | Action::Hold { .. }
         | Action::SetReclaim { .. }
+        | Action::Pin { .. }
         | Action::Reserve { .. }
         | Action::Relabel { .. }
         | Action::TakeOver { .. }

@@ -153,7 +153,7 @@ fn step(id: &StepId, step: &Step) -> Value {
         "title": step.title,
         "op": match step.action {
             Action::Create { .. } => "create",
-            Action::Update { .. } | Action::SetReclaim { .. } | Action::Reserve { .. } => "update",
+            Action::Update { .. } | Action::SetReclaim { .. } | Action::Pin { .. } | Action::Reserve { .. } => "update",
             Action::Delete { .. } | Action::DeleteEmptySet { .. } => "delete",
             Action::Hold { .. } => "hold",
             Action::Relabel { .. } => "relabel",

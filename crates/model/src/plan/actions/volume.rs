@@ -10,7 +10,7 @@
 use serde_json::{Value, json};
 
 use super::{ObjectChanged, check_uid};
-use crate::k8s::object::{ANNOTATION_PURGE_WITH, Labels, ObjectKey, annotation};
+use crate::k8s::object::{ANNOTATION_PURGE_WITH, LABEL_HOSTNAME, Labels, ObjectKey, annotation};
 use crate::k8s::views::{ObjectView, VolumeView};
 
 /// Keeps a deleted PersistentVolume until its data is deleted too. The provisioner removes this
@@ -102,6 +102,34 @@ pub fn reclaim_patch(
         return Err(ObjectChanged::new(key, "is no longer bound"));
     }
     Ok(Some(json!({ "spec": { "persistentVolumeReclaimPolicy": policy } })))
+}
+
+/// Returns the merge patch that ties a volume to one node, or `None` if that is already done.
+/// Kubernetes accepts a node affinity only for a volume that has none.
+pub fn pin_patch(
+    key: &ObjectKey,
+    live: &Value,
+    uid: &str,
+    claim: &str,
+    hostname: &str,
+) -> Result<Option<Value>, ObjectChanged> {
+    check_uids(key, live, uid, claim)?;
+
+    let volume = VolumeView(live);
+    if volume.first_node() == Some(hostname) {
+        return Ok(None);
+    }
+    if volume.node_terms().next().is_some() {
+        return Err(ObjectChanged::new(key, "has a different node affinity now"));
+    }
+    Ok(Some(json!({ "spec": { "nodeAffinity": node_affinity(hostname) } })))
+}
+
+/// Returns the node affinity of a volume that only the node with this hostname can mount.
+pub fn node_affinity(hostname: &str) -> Value {
+    json!({ "required": { "nodeSelectorTerms": [{
+        "matchExpressions": [{ "key": LABEL_HOSTNAME, "operator": "In", "values": [hostname] }],
+    }] } })
 }
 
 /// Returns the merge patch that lets a new PVC with the name in `claimRef` bind a released volume,

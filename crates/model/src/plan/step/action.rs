@@ -75,6 +75,16 @@ pub enum Action {
         /// `Retain` or `Delete`.
         policy: String,
     },
+    /// Give a `hostPath` volume a node affinity, by a merge patch with UID and resource version
+    /// preconditions.
+    Pin {
+        volume: ObjectKey,
+        uid: String,
+        /// The UID of the PVC that the volume must be bound to.
+        claim: String,
+        /// The `kubernetes.io/hostname` of the node that holds the data.
+        hostname: String,
+    },
     /// Reserve a released volume for the next PVC with the name in its `claimRef`, by a merge patch
     /// with UID and resource version preconditions.
     Reserve {
@@ -254,6 +264,7 @@ impl Action {
             | Self::Expand { claim: object, .. }
             | Self::Hold { volume: object, .. }
             | Self::SetReclaim { volume: object, .. }
+            | Self::Pin { volume: object, .. }
             | Self::Reserve { volume: object, .. }
             | Self::Purge { volume: object, .. }
             | Self::ResumeJob { job: object, .. }
@@ -279,6 +290,7 @@ impl Action {
             | Self::Orphan { object, .. }
             | Self::Scale { object, .. }
             | Self::SetReclaim { volume: object, .. }
+            | Self::Pin { volume: object, .. }
             | Self::Reserve { volume: object, .. }
             | Self::Expand { claim: object, .. } => kind_rank(object.kind),
             Self::Await => 100,

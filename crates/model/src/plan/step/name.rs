@@ -87,6 +87,8 @@ pub enum StepName<'a> {
     Hold(&'a ObjectKey),
     /// Sets the reclaim policy of a PVC's volume.
     Reclaim(&'a ObjectKey),
+    /// Ties the `hostPath` volume of a PVC to its node.
+    Pin(&'a ObjectKey),
     /// Reserves the released volume of a deleted PVC for its successor.
     Reserve(&'a ObjectKey),
     /// Waits until a volume is released, after an earlier run deleted its PVC.
@@ -164,6 +166,7 @@ impl From<StepName<'_>> for StepId {
             StepName::Expand(claim) => object_id("expand", claim),
             StepName::Hold(claim) => object_id("hold", claim),
             StepName::Reserve(claim) => object_id("reserve", claim),
+            StepName::Pin(claim) => object_id("pin", claim),
             StepName::Reclaim(claim) => object_id("reclaim", claim),
             StepName::Released(volume) => object_id("released", volume),
             StepName::Purge(claim) => object_id("purge", claim),

@@ -13,4 +13,5 @@ pub mod kept_data;
 pub mod interrupted_destroy;
 pub mod stranded;
 pub mod shared_mounts;
+pub mod unpinned;
 pub mod reclaim;

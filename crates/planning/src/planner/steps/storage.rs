@@ -6,5 +6,6 @@ pub mod prepare_volume;
 pub mod recycle_volume;
 pub mod label_claims;
 pub mod reclaim_policy;
+pub mod pin_volumes;
 pub mod rebind;
 pub mod unprovisioned;

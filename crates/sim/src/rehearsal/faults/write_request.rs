@@ -62,6 +62,7 @@ pub(crate) fn describe_action(action: &Action) -> String {
         Action::ForceDeletePod { pod, .. } => format!("force-delete {pod}"),
         Action::Restart { pod, .. } => format!("restart the process in {pod}"),
         Action::Hold { volume, .. } => format!("hold {volume}"),
+        Action::Pin { volume, hostname, .. } => format!("pin {volume} to {hostname}"),
         Action::Reserve { volume, .. } => format!("reserve {volume}"),
         Action::SetReclaim { volume, policy, .. } => format!("set {volume} to {policy}"),
         Action::Relabel { object, .. } => format!("relabel {object}"),

@@ -189,6 +189,7 @@ impl SafetyMonitor {
             Action::Expand { .. }
             | Action::Hold { .. }
             | Action::SetReclaim { .. }
+            | Action::Pin { .. }
             | Action::Reserve { .. }
             | Action::Identify { .. }
             | Action::DeleteCompletedJob { .. }

@@ -1,0 +1,94 @@
+//! The `hostPath` volumes without a node affinity. Kubernetes can start their members on any node,
+//! where the directory is empty.
+
+use tsinfra_model::diagnosis::affinity::is_unpinned;
+use tsinfra_model::k8s::object::{Kind, LABEL_HOSTNAME, ObjectKey};
+use tsinfra_model::observed::{LiveObject, Observed};
+use tsinfra_model::plan::fix::HOSTNAME_PLACEHOLDER;
+
+use super::cluster::ClusterModel;
+use super::member::MemberModel;
+use super::roster::RosterFilter;
+
+pub struct UnpinnedVolume<'m, 'a> {
+    pub member: &'m MemberModel<'a>,
+    pub claim: &'m ObjectKey,
+    pub claim_uid: &'a str,
+    pub key: ObjectKey,
+    pub live: &'a LiveObject,
+    pub location: DataLocation<'a>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum DataLocation<'a> {
+    /// The member is Ready on the node with this hostname.
+    Node(&'a str),
+    /// The member is down. It may be down because it has already started on the wrong node.
+    Unknown,
+}
+
+/// True unless Kubernetes is known to have a single node. There, a pin protects nothing, and would
+/// keep the members from starting after the node is renamed.
+pub fn can_pods_move(observed: &Observed) -> bool {
+    observed.nodes().take(2).count() != 1
+}
+
+impl<'a> ClusterModel<'a> {
+    /// Omits the volumes of members that are down and have never joined the database.
+    pub fn unpinned_volumes(&self, observed: &'a Observed) -> Vec<UnpinnedVolume<'_, 'a>> {
+        let mut found = Vec::new();
+        if !can_pods_move(observed) {
+            return found;
+        }
+
+        let pools = self.roster.managed_pools();
+        for member in pools.flat_map(|pool| pool.all_members(RosterFilter::Current)) {
+            for storage in member.volumes_with_undeclared() {
+                let Some((claim, live)) = storage.claim.zip(storage.volume) else { continue };
+                let is_bound = live.as_volume().claim_uid() == Some(claim.uid());
+                if !is_unpinned(&live.value) || !is_bound || claim.is_terminating() {
+                    continue;
+                }
+                let Some(location) = self.data_location(observed, member) else { continue };
+
+                let name = claim.as_claim().volume_name().unwrap_or_default();
+                found.push(UnpinnedVolume {
+                    member,
+                    claim: &storage.key,
+                    claim_uid: claim.uid(),
+                    key: ObjectKey::cluster_scoped(Kind::PersistentVolume, name),
+                    live,
+                    location,
+                });
+            }
+        }
+        found
+    }
+
+    fn data_location(
+        &self,
+        observed: &Observed,
+        member: &MemberModel<'a>,
+    ) -> Option<DataLocation<'a>> {
+        // A seed member on an empty directory can become Ready with a new database.
+        let stored_id = observed.stored_cluster_id(self.name);
+        let is_other_database =
+            self.topology.zip(stored_id).is_some_and(|(topology, id)| topology.cluster_id != id);
+
+        let hostname = member.live_node().and_then(|node| node.label(LABEL_HOSTNAME));
+        if let Some(hostname) = hostname.filter(|_| member.has_ready_pod() && !is_other_database) {
+            return Some(DataLocation::Node(hostname));
+        }
+
+        let may_have_joined = stored_id.is_some() && !member.is_unlisted();
+        (member.has_intact_data() || may_have_joined).then_some(DataLocation::Unknown)
+    }
+}
+
+impl UnpinnedVolume<'_, '_> {
+    /// Returns the instruction that precedes the kubectl command for a volume whose node is unknown.
+    pub fn describe_search(&self) -> String {
+        let path = self.live.as_volume().host_path().unwrap_or_default();
+        format!("find the node on which {path} holds the data, and use its hostname for {HOSTNAME_PLACEHOLDER}")
+    }
+}
