@@ -25,6 +25,10 @@ const MOVES: &[&str] = &["replace", "vacate", "drill"];
 
 const CONSENTS: &[ConsentHelp] = &[
     apply("cluster.NAME: destroy a protected or undeclared cluster", &["destroy"]),
+    only(
+        "cluster.NAME.delete-volumes: destroy retained volumes too",
+        &["destroy", "plan", "rehearse"],
+    ),
     apply("cluster.NAME: run a risky upgrade or downgrade", &["drill"]),
     apply("cluster.NAME.image-tag: use a tag that differs from `version`", &["drill"]),
     apply("storage.TIER: change `reclaim` from retain to delete", &[]),

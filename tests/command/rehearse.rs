@@ -173,3 +173,13 @@ fn rehearsal_keeps_member_ids() {
     assert_eq!(report.status.code(), Some(0), "{}{}", out(&report), err(&report));
     assert!(out(&report).contains("`REMOVE DATANODE 8`"), "{}", out(&report));
 }
+
+#[test]
+fn deletion_of_retained_volumes_is_rehearsed() {
+    let folder = folder();
+    let retained = SMALL.replace("\"delete\"", "\"retain\"");
+    fs::write(folder.path().join("stack.toml"), retained).expect("written");
+
+    super::in_sandbox(folder.path(), "apply --auto-approve", 0);
+    super::in_sandbox(folder.path(), "rehearse --destroy --consent cluster.one.delete-volumes", 0);
+}

@@ -214,15 +214,24 @@ fn host_path_volumes_are_pinned() {
 
     let stack = include_str!("stacks/host-paths.toml");
     let placement = || {
-        let seen = stage.observe(&ReadScope {
-            gets: (0..4)
-                .map(|it| ObjectKey::cluster_scoped(Kind::PersistentVolume, format!("host-path-{it}")))
-                .chain((0..3).map(|it| ObjectKey::namespaced(Kind::Pod, "pinned", format!("db-data-{it}"))))
-                .collect(),
-            ..ReadScope::default()
-        });
+        let seen =
+            stage.observe(&ReadScope {
+                gets: (0..4)
+                    .map(|it| {
+                        ObjectKey::cluster_scoped(Kind::PersistentVolume, format!("host-path-{it}"))
+                    })
+                    .chain((0..3).map(|it| {
+                        ObjectKey::namespaced(Kind::Pod, "pinned", format!("db-data-{it}"))
+                    }))
+                    .collect(),
+                ..ReadScope::default()
+            });
         let nodes = seen.of_kind(Kind::Pod).map(|(key, pod)| {
-            let claim = ObjectKey::namespaced(Kind::PersistentVolumeClaim, "pinned", format!("data-{}", key.name));
+            let claim = ObjectKey::namespaced(
+                Kind::PersistentVolumeClaim,
+                "pinned",
+                format!("data-{}", key.name),
+            );
             let (_, volume) = seen.objects.volumes_for(&claim).next().expect("a bound volume");
             assert_eq!(volume.as_volume().first_node(), pod.as_pod().node_name(), "{key}");
             pod.as_pod().node_name().expect("a node").to_owned()
@@ -234,7 +243,13 @@ fn host_path_volumes_are_pinned() {
     let before = placement();
     assert_eq!(before.len(), 3);
 
-    run(&stage, stack, &["restart", "stack.toml", "cluster.db.pool.data", "--auto-approve"], 0, &[]);
+    run(
+        &stage,
+        stack,
+        &["restart", "stack.toml", "cluster.db.pool.data", "--auto-approve"],
+        0,
+        &[],
+    );
     assert_eq!(placement(), before);
     run(&stage, stack, &["plan", "--detailed-exitcode"], 0, &[]);
     stage.tsinfra(&["destroy", "--auto-approve"]);

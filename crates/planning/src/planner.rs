@@ -61,8 +61,8 @@ use crate::planner::rules::objects::{
 };
 use crate::planner::rules::storage::unpinned;
 use crate::planner::steps::ownership::{adopt, take_over};
-use crate::planner::steps::storage::pin_volumes;
 use crate::planner::steps::rebalance::place_databases;
+use crate::planner::steps::storage::pin_volumes;
 
 /// The dry runs that [`plan`] needs: new or changed objects, and one pod of each pool that gets new
 /// pods. A destroy needs none.

@@ -394,6 +394,11 @@ pub(super) fn retaining(stage: &dyn TestEnv, transcript: &mut Transcript<'_>) {
     transcript.run(&["plan", "--detailed-exitcode"]);
     assert_eq!(policies(), ["Delete"; 2]);
     assert_eq!(pods_in(stage, "retaining"), pods);
-    stage.tsinfra(&["destroy", "--auto-approve"]);
+
+    // The driver deletes a retained volume although the first destroy has deleted its class.
+    stage.write("stack.toml", &deleting.replace("\"delete\"", "\"retain\""));
+    apply(&[]);
+    assert_eq!(stage.tsinfra(&["destroy", "--auto-approve"]).code, Some(0));
+    transcript.run(&["destroy", "--auto-approve", "--consent", "cluster.db.delete-volumes"]);
     transcript.state("retaining", "retaining");
 }

@@ -57,6 +57,7 @@ fn assert_needed(plan: &Plan, world: &MonitoredWorld) {
             }
             Action::Execute { member, .. } => panic!("a statement is sent to {member}"),
             Action::ForceDeletePod { pod, .. } => panic!("{pod} is force-removed"),
+            Action::Pin { volume, .. } => panic!("{volume} has no node affinity"),
             Action::Restart { pod, .. } => panic!("{pod} restarts"),
             Action::Scale { object, .. } => panic!("{object} shrinks"),
             Action::Identify { .. } | Action::Backup(_) | Action::Await => {}

@@ -216,7 +216,8 @@ fn backup_on_unshared_openebs_volumes_gets_a_warning() {
         let world = sandbox();
         let tier = |keys: &str| changed(STACK, "class = \"local-storage\"", keys);
         let unshared = tier(&format!("provisioner = \"{driver}\""));
-        let shared = tier(&format!("provisioner = \"{driver}\"\nparameters = {{ shared = \"yes\" }}"));
+        let shared =
+            tier(&format!("provisioner = \"{driver}\"\nparameters = {{ shared = \"yes\" }}"));
         assert!(!warns(&world, &unshared));
         assert!(!warns(&world, &format!("{shared}{backup}")));
         assert!(warns(&world, &format!("{unshared}{backup}")));

@@ -112,6 +112,8 @@ const RULES: &[Rule] = &[
     ], &["claims go before their members", "a claim goes while its member is one", "volumes are not held", "what cannot be read is gone"]),
     Rule(8, "The data on a retained volume is never deleted without consent.", &[
         ("policy of the tier and the StorageClass", &["isolated::data::deletion_requires_tier_and_class_policy"]),
+        ("consent to delete retained volumes", &["retained_volumes::only_the_named_cluster_loses_its_retained_volumes",
+            "retained_volumes::apply_ignores_the_consent", "retained_volumes::cluster_with_a_local_volume_loses_none"]),
         ("a volume set to `Retain`", &["cases/destroy-of-a-volume-set-to-retain"]),
         ("a volume of a different PVC", &["isolated::data::volume_of_other_claim_is_untouched"]),
         ("a marked volume that was rebound", &["isolated::data::rebound_volume_is_not_purged"]),

@@ -36,6 +36,8 @@ pub(super) enum Command {
     Vacate(String),
     Repair,
     Destroy(String),
+    /// A destroy with the consent that deletes retained volumes.
+    DestroyVolumes(String),
     Eject,
     Adopt,
     Forget,
@@ -64,7 +66,11 @@ impl Command {
             10 | 11 => Self::Restart(dice.pick([cluster, pool, member.name.clone()])),
             12 => Self::Replace(failed.name.clone()),
             13 | 14 => Self::Backup(name),
-            15 => dice.pick([Self::Stop(cluster.clone()), Self::Destroy(cluster)]),
+            15 => dice.pick([
+                Self::Stop(cluster.clone()),
+                Self::Destroy(cluster.clone()),
+                Self::DestroyVolumes(cluster),
+            ]),
             16..=18 => Self::Interrupted(1 + dice.below(40)),
             19 | 20 => node.map_or(Self::Apply, |node| Self::Vacate(node.to_owned())),
             21 => Self::Drill(name),
@@ -91,7 +97,7 @@ impl Command {
             Self::Start(_) => "start",
             Self::Vacate(_) => "vacate",
             Self::Repair => "repair",
-            Self::Destroy(_) => "destroy",
+            Self::Destroy(_) | Self::DestroyVolumes(_) => "destroy",
             Self::Eject => "eject",
             Self::Adopt => "adopt",
             Self::Forget => "forget",
@@ -142,7 +148,7 @@ impl Command {
             Self::Start(address) => requested::start(stack, Some(address)),
             Self::Vacate(node) => requested::vacate(world, stack, node).await,
             Self::Repair => requested::repair(world, stack, None).await,
-            Self::Destroy(_) => Ok(Operation::Destroy),
+            Self::Destroy(_) | Self::DestroyVolumes(_) => Ok(Operation::Destroy),
             Self::Eject => Ok(Operation::Eject { command }),
             Self::Adopt => Ok(Operation::Adopt),
             Self::Forget => Ok(Operation::Forget),
@@ -152,7 +158,7 @@ impl Command {
     pub(super) fn selection(&self) -> Selection {
         let mut selection = Selection::default();
         match self {
-            Self::Target(address) | Self::Destroy(address) => {
+            Self::Target(address) | Self::Destroy(address) | Self::DestroyVolumes(address) => {
                 selection.targets.push(address.parse().unwrap())
             }
             Self::Exclude(address) => selection.excludes.push(address.parse().unwrap()),
@@ -184,7 +190,8 @@ impl Command {
             | Self::Backup(argument)
             | Self::Stop(argument)
             | Self::Start(argument)
-            | Self::Destroy(argument) => mentions(argument),
+            | Self::Destroy(argument)
+            | Self::DestroyVolumes(argument) => mentions(argument),
         }
     }
 }

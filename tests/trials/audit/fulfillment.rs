@@ -72,6 +72,16 @@ pub(super) fn audit(
         Command::Destroy(address) => {
             require(pods_at(after, address).is_empty(), format!("pods remain: {address}"))
         }
+        Command::DestroyVolumes(address) => {
+            let prefix = format!("data-{}-", address.replace("cluster.", ""));
+            let mut claims = before.with_prefix(key(Kind::PersistentVolumeClaim, prefix));
+            let left = claims.find(|(key, claim)| {
+                let volume = claim["spec"]["volumeName"].as_str().unwrap_or_default();
+                let volume = ObjectKey::cluster_scoped(Kind::PersistentVolume, volume);
+                after.get(key).is_some() || after.get(&volume).is_some()
+            });
+            require(left.is_none(), format!("a volume remains: {:?}", left.map(|(key, _)| key)))
+        }
         // The command reports that the cluster is not stopped. It may run a recovery first.
         Command::Start(address) if !was_stopped(before, address) => Ok(()),
         Command::Start(address) => {

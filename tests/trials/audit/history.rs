@@ -39,8 +39,12 @@ impl Mix {
     /// Every history starts with a database that moves to its pools, if the engine allows that.
     pub(super) const PLACED: Self =
         Self { clusters: &[1], failures_per_round: &[0, 0, 1], placed_one_in: 1, ..Self::BROAD };
-    pub(super) const HOST_PATHS: Self =
-        Self { clusters: &[1], failures_per_round: &[0, 0, 1], has_host_paths: true, ..Self::BROAD };
+    pub(super) const HOST_PATHS: Self = Self {
+        clusters: &[1],
+        failures_per_round: &[0, 0, 1],
+        has_host_paths: true,
+        ..Self::BROAD
+    };
 
     pub(super) fn stack(self, dice: &mut Dice) -> serde_json::Value {
         if self.has_host_paths {

@@ -59,7 +59,8 @@ impl Site {
         self.log.push("the volumes have no node affinity".to_owned());
         self.sandbox.modify_cluster(|world| {
             for key in world.keys_of(Kind::PersistentVolume) {
-                let spec = &mut Arc::make_mut(world.objects.get_mut(&key).unwrap()).value_mut()["spec"];
+                let spec =
+                    &mut Arc::make_mut(world.objects.get_mut(&key).unwrap()).value_mut()["spec"];
                 if spec["hostPath"].is_object() {
                     spec.as_object_mut().unwrap().remove("nodeAffinity");
                 }
@@ -84,7 +85,9 @@ impl DataNodes {
         for (volume, node) in mounts(&applied.after) {
             let earlier = self.0.entry(volume.clone()).or_insert_with(|| node.clone());
             if *earlier != node {
-                return Err(format!("{volume} has its data on {earlier}, but is mounted on {node}"));
+                return Err(format!(
+                    "{volume} has its data on {earlier}, but is mounted on {node}"
+                ));
             }
         }
         Ok(())

@@ -194,7 +194,8 @@ impl Engineer<'_> {
                 sandbox.modify_cluster(|world| world.edit_as("kubectl", key, &patch)).unwrap();
             }
             KubectlCall::Pin(key) => {
-                let affinity = node_affinity(self.site.data_nodes.of(key).ok_or("no node has data")?);
+                let affinity =
+                    node_affinity(self.site.data_nodes.of(key).ok_or("no node has data")?);
                 let patch = json!({ "spec": { "nodeAffinity": affinity } });
                 sandbox.modify_cluster(|world| world.edit_as("kubectl", key, &patch)).unwrap();
             }

@@ -5,6 +5,7 @@ mod identity;
 mod incidents;
 mod notes;
 mod rejoined;
+mod retained_volumes;
 mod seed_pool;
 
 use serde_json::{Value, json};

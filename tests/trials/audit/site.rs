@@ -137,9 +137,14 @@ impl Site {
             return self.change_records(subcommand);
         }
 
+        let mut consents = consents.to_vec();
+        if let Command::DestroyVolumes(address) = command {
+            consents.push(format!("{address}.delete-volumes"));
+        }
+
         self.write_rows();
         let before = self.sandbox.snapshot();
-        let run = self.execute(&stack, command, consents)?;
+        let run = self.execute(&stack, command, &consents)?;
         for applied in &run.applied {
             impact::audit_writes(command, applied)?;
             impact::audit_plan(applied)?;

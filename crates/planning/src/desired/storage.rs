@@ -169,4 +169,3 @@ fn persistent_volume(
     let summary = format!("{} ({}) on {}", volume.path, volume.capacity, volume.node);
     (key, DesiredObject::new(manifest, summary))
 }
-

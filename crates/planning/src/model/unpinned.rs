@@ -89,6 +89,9 @@ impl UnpinnedVolume<'_, '_> {
     /// Returns the instruction that precedes the kubectl command for a volume whose node is unknown.
     pub fn describe_search(&self) -> String {
         let path = self.live.as_volume().host_path().unwrap_or_default();
-        format!("find the node on which {path} holds the data, and use its hostname for {HOSTNAME_PLACEHOLDER}")
+        format!(
+            "find the node on which {path} holds the data, and use its hostname for \
+             {HOSTNAME_PLACEHOLDER}"
+        )
     }
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use futures_util::future::join;
 use tsinfra_model::k8s::object::{Kind, LABEL_STACK};
 use tsinfra_model::plan::Plan;
+use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::selection::Selection;
 use tsinfra_model::stack::Stack;
 use tsinfra_model::world::World as _;
@@ -53,6 +54,9 @@ async fn run_in(
     executor: &impl Executor,
 ) -> TrialReport {
     context.monitor.borrow_mut().allow_colocation(trial.consents);
+    if *trial.operation == Operation::Destroy {
+        context.monitor.borrow_mut().allow_volume_deletion(base, trial.stack, trial.consents);
+    }
     let anna = FaultyWorld::new(context, "anna", may_delete(trial, &[]), trial.faults.clone())
         .watched()
         .replaying(trial.recording);

@@ -12,6 +12,7 @@ pub mod missing_volumes;
 pub mod kept_data;
 pub mod interrupted_destroy;
 pub mod stranded;
+pub mod retained_deletion;
 pub mod shared_mounts;
 pub mod unpinned;
 pub mod reclaim;

@@ -113,6 +113,26 @@ impl SafetyMonitor {
         &self.names
     }
 
+    /// Stops protecting the retained volumes of the clusters that these `--consent` values name.
+    pub fn allow_volume_deletion(
+        &mut self,
+        cluster: &SimCluster,
+        stack: &Stack,
+        consents: &[String],
+    ) {
+        let renames = StoredNames::read(cluster, stack).renames;
+        for consent in consents {
+            let name =
+                consent.strip_prefix("cluster.").and_then(|it| it.strip_suffix(".delete-volumes"));
+            let address =
+                name.map(|name| renames.original_address(&ResourceAddress::cluster(name)));
+            self.discarded_clusters.extend(address.map(|address| address.name().to_owned()));
+        }
+
+        self.retained_claims.clear();
+        self.check_retained_claims(cluster);
+    }
+
     /// Records the pools of the stack that the user applies from now on.
     pub(crate) fn declare_pools(&mut self, cluster: &SimCluster, stack: &Stack) {
         self.declared = StoredNames::read(cluster, stack).stateful_sets(stack);
@@ -530,7 +550,9 @@ impl SafetyMonitor {
         }
         self.retained_claims.retain(|claim, _| !deleted.contains(claim));
         for (key, claim) in cluster.of_kind(Kind::PersistentVolumeClaim) {
-            if !self.is_ours(claim) || !self.retained_tiers.contains(label(claim, LABEL_TIER)) {
+            let is_retained = self.retained_tiers.contains(label(claim, LABEL_TIER))
+                && !self.discarded_clusters.contains(label(claim, LABEL_CLUSTER));
+            if !self.is_ours(claim) || !is_retained {
                 continue;
             }
             let claim_uid = uid(claim).to_owned();

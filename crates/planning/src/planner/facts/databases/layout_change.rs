@@ -104,12 +104,14 @@ impl<'a> PlanOutcome<'a> {
         self.sizes.get(set).is_some_and(|size| u64::from(member.ordinal) < *size)
     }
 
-    /// True if the plan deletes a StatefulSet or a pod of a cluster. A destroy then leaves no member,
-    /// not even one whose StatefulSet is already missing.
+    /// True if the plan deletes a StatefulSet, a pod or a PVC of a cluster. A destroy then leaves no
+    /// member, not even one whose StatefulSet is already missing.
     fn deletes_from(&self, roster: &Roster<'_>) -> bool {
         let sets = roster.pools().map(|pool| &pool.stateful_set);
         let pods = roster.members(RosterFilter::All).map(|member| &member.key);
-        let mut changes = sets.chain(pods).filter_map(|key| self.plan.changes.get(key));
+        let claims = roster.pools().flat_map(RosterPool::claims).map(|(key, _)| key);
+        let mut changes =
+            sets.chain(pods).chain(claims).filter_map(|key| self.plan.changes.get(key));
         changes.any(|change| change.operation == ChangeOperation::Delete)
     }
 

@@ -1,12 +1,15 @@
 //! The PVCs of members, their volumes, and what deleting a PVC does to its data.
 
-use tsinfra_model::k8s::object::{Kind, LABEL_TIER, ObjectKey};
+use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, LABEL_TIER, ObjectKey};
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::actions::volume::{held_claim_uid, is_held};
-use tsinfra_model::stack::Reclaim;
+use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::stack::quantity::Quantity;
+use tsinfra_model::stack::{Reclaim, Stack};
 
 use crate::planner::input::PlanInput;
+
+const ANNOTATION_PROVISIONED_BY: &str = "pv.kubernetes.io/provisioned-by";
 
 pub enum DeletionEffect<'a> {
     /// The data and the PVC are kept, for the given reason.
@@ -45,11 +48,35 @@ pub fn is_local(input: &PlanInput<'_>, object: &LiveObject) -> bool {
     tier.is_some_and(|tier| tier.is_local())
 }
 
+/// The `--consent` address with which `destroy` deletes a cluster's retained volumes.
+pub fn deletion_consent(stack: &Stack, cluster: &str) -> String {
+    format!("{}.delete-volumes", stack.cluster_address(cluster))
+}
+
+/// True if the user has confirmed that `destroy` deletes the retained volumes of a PVC's cluster.
+pub fn has_deletion_consent(input: &PlanInput<'_>, claim: &LiveObject) -> bool {
+    let consent = claim.label(LABEL_CLUSTER).map(|cluster| deletion_consent(input.stack, cluster));
+    *input.operation == Operation::Destroy && consent.is_some_and(|it| input.has_consent(it))
+}
+
+/// False if a PVC has a static volume. Kubernetes cannot delete the data of such a volume.
+pub fn has_provisioner(input: &PlanInput<'_>, claim: &LiveObject) -> bool {
+    let volume = volume_of(input, claim);
+    volume.is_none_or(|(_, volume)| volume.annotation(ANNOTATION_PROVISIONED_BY).is_some())
+}
+
+/// True if a PVC's volume is deleted whatever its reclaim policy.
+fn overrides_retention(input: &PlanInput<'_>, claim: &LiveObject) -> bool {
+    // A drill's provisioned volumes hold only a copy.
+    if input.operation.is_drill() {
+        return !is_local(input, claim);
+    }
+    has_deletion_consent(input, claim) && has_provisioner(input, claim)
+}
+
 pub fn deletion_effect<'a>(input: &PlanInput<'a>, claim: &LiveObject) -> DeletionEffect<'a> {
-    // A drill's provisioned volumes hold only a copy, so they are deleted whatever their reclaim
-    // policy.
-    let is_scratch = input.operation.is_drill() && !is_local(input, claim);
-    if reclaim_policy(input, claim) == Reclaim::Retain && !is_scratch {
+    let is_discarded = overrides_retention(input, claim);
+    if reclaim_policy(input, claim) == Reclaim::Retain && !is_discarded {
         let tier = claim.label(LABEL_TIER).and_then(|tier| input.stack.storage.get(tier));
         return DeletionEffect::Kept(match tier.map(|tier| tier.reclaim) {
             Some(Reclaim::Delete) => KeepReason::ClassRetains,
@@ -59,7 +86,7 @@ pub fn deletion_effect<'a>(input: &PlanInput<'a>, claim: &LiveObject) -> Deletio
     match volume_of(input, claim) {
         Some((key, volume)) if volume.as_volume().claim_uid() == Some(claim.uid()) => {
             let retains = volume.as_volume().reclaim_policy() == Some("Retain");
-            if retains && !is_scratch && !is_held(&volume.value, claim.uid()) {
+            if retains && !is_discarded && !is_held(&volume.value, claim.uid()) {
                 return DeletionEffect::Kept(KeepReason::VolumeRetains);
             }
             DeletionEffect::Purged(key, volume)

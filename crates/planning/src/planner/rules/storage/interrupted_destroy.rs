@@ -43,8 +43,15 @@ pub fn report_leftover_volumes(input: &PlanInput<'_>) -> Findings {
             1 => ("the volume", "its", "the volume"),
             _ => ("the volumes", "their", "one of the volumes"),
         };
+        let is_retained = volumes.iter().any(|volume| is_retained(input, volume));
         let (cluster, volumes) = (cluster.name(), count(volumes.len(), "volume"));
-        found.note(if has_claim && is_running {
+        found.note(if has_claim && is_retained {
+            format!(
+                "An interrupted destroy marked {volumes} in cluster `{cluster}` for deletion. \
+                 tsinfra deletes a marked volume after its PVC, whatever the tier's `reclaim`. To \
+                 retain {the_volumes}, remove {their} annotation {ANNOTATION_PURGE_WITH}."
+            )
+        } else if has_claim && is_running {
             format!(
                 "An interrupted run set the reclaim policy of {volumes} in cluster `{cluster}` to \
                  Retain. The database continues to use {the_volumes}, and `tsinfra destroy STACK` \
@@ -65,6 +72,15 @@ pub fn report_leftover_volumes(input: &PlanInput<'_>) -> Findings {
         });
     }
     found
+}
+
+/// True if a destroy without consent would keep the PVC of a volume.
+fn is_retained(input: &PlanInput<'_>, volume: &ObjectKey) -> bool {
+    let objects = &input.observed.objects;
+    let claim = objects.get(volume).and_then(|volume| objects.get(&volume.claim_ref()?));
+    claim.is_some_and(|claim| {
+        matches!(claims::deletion_effect(input, claim), claims::DeletionEffect::Kept(_))
+    })
 }
 
 /// Warns if a destroy retains only some of a database's volumes, which are useless without the
@@ -97,7 +113,9 @@ pub fn warn_partial_retention(input: &PlanInput<'_>, changes: &Changes) -> Findi
         }
     }
     for (cluster, [kept, deleted]) in clusters {
-        if kept.is_empty() || deleted.is_empty() {
+        // With that consent, the plan is refused.
+        let has_consent = input.has_consent(claims::deletion_consent(input.stack, cluster));
+        if kept.is_empty() || deleted.is_empty() || has_consent {
             continue;
         }
         let list = |sets: BTreeSet<String>| sets.into_iter().collect::<Vec<_>>().join(", ");

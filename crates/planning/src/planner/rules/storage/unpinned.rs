@@ -113,19 +113,19 @@ fn refuse(input: &PlanInput<'_>, found: &mut Findings, volume: &UnpinnedVolume<'
          volume has no node affinity"
     );
 
-    let (fix, help) = match volume.location {
+    let (fixes, help) = match volume.location {
         DataLocation::Node(_) => {
-            let fix = Fix::from(Subcommand::Apply);
-            let help = format!("{}, which pins the volume", input.describe(&[fix.clone()]));
-            (fix, help)
+            let fixes = [Fix::from(Subcommand::Apply)];
+            let help = format!("{}, which pins the volume", input.describe(&fixes));
+            (fixes, help)
         }
         DataLocation::Unknown => {
-            let fix = Fix::from(KubectlCall::Pin(volume.key.clone()));
-            let command = input.describe(&[fix.clone()]);
-            (fix, format!("{}. Then {command}", volume.describe_search()))
+            let fixes = [Fix::from(KubectlCall::Pin(volume.key.clone()))];
+            let help = format!("{}. Then {}", volume.describe_search(), input.describe(&fixes));
+            (fixes, help)
         }
     };
-    found.block_with_fixes(&volume.key, Rule::Node, reason, help, [fix]);
+    found.block_with_fixes(&volume.key, Rule::Node, reason, help, fixes);
 }
 
 /// Only the pods show which nodes hold the retained data, and a destroy deletes them.

@@ -24,6 +24,7 @@ use crate::planner::facts::storage::claims::{self, DeletionEffect, is_held_for_c
 use crate::planner::input::PlanInput;
 use crate::planner::rules::membership::{failed_members, grace_wait};
 use crate::planner::rules::objects::consent;
+use crate::planner::rules::storage::retained_deletion;
 use crate::planner::steps::teardown::remove::{delete, deletion, keep};
 use crate::planner::steps::teardown::{delete_storage, purge_data};
 use crate::planner::timeouts::{API_TIMEOUT_SECONDS, STOP_TIMEOUT_SECONDS_MIN};
@@ -44,6 +45,7 @@ pub fn destroy_stack(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Se
     for cluster in &clusters {
         let before = plan.steps.all().len();
         let stopped = delete_cluster(input, plan, cluster, STACK_DESTROYED);
+        plan.findings.merge(retained_deletion::check(input, cluster, &plan.changes));
         passwords.push((cluster, stopped));
         if plan.steps.all().len() > before {
             plan.findings.merge(consent::check_protection(input, cluster));

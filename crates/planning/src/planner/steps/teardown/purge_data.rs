@@ -30,6 +30,8 @@ const MAX_PARALLEL_PURGES: usize = 32;
 
 const NO_VOLUME: &str = "its tier's reclaim policy is Delete, and it is not bound to a volume";
 
+const CONFIRMED: &str = "you confirmed the deletion of the cluster's volumes";
+
 const DECOMMISSIONED: &str = "the volume is no longer needed after its member is decommissioned";
 
 /// Marks the volume of a deleted PVC as kept. Refuses the plan if the volume would be deleted with
@@ -139,6 +141,10 @@ pub fn unused_preconditions(
     set.into_iter().chain([pod, decommissioned]).collect()
 }
 
+fn reason(input: &PlanInput<'_>, claim: &LiveObject, by_policy: &'static str) -> &'static str {
+    if claims::has_deletion_consent(input, claim) { CONFIRMED } else { by_policy }
+}
+
 /// Deletes or keeps a stopped cluster's PVCs according to their tiers, then purges the volumes of
 /// the deleted PVCs.
 pub fn delete_claims(
@@ -186,14 +192,19 @@ pub fn delete_claims(
                 };
                 keep(plan, volume, volume_live, &why);
             }
-            DeletionEffect::NoData => delete(plan, key, live, NO_VOLUME, stopped.clone()),
+            DeletionEffect::NoData => {
+                delete(plan, key, live, reason(input, live, NO_VOLUME), stopped.clone());
+            }
             DeletionEffect::Purged(volume, volume_live) => {
                 let mut after = stopped.clone();
                 after.extend(retain_volume(input, plan, key, live, BTreeSet::new(), &[]));
                 let until = Until::Released { claim: (*key).clone(), volume: volume.clone() };
-                let step = deletion(plan, key, live, Effect::HARMLESS, DELETED, after);
+                let because = reason(input, live, DELETED);
+                let step = deletion(plan, key, live, Effect::HARMLESS, because, after);
                 plan.add_step(delete_id(key), Step { until, ..step });
-                purges.push(Purge::new((*key).clone(), live.uid(), volume, volume_live));
+
+                let purge = Purge::new((*key).clone(), live.uid(), volume, volume_live);
+                purges.push(purge.because(because));
             }
         }
     }

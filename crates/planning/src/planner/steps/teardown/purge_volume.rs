@@ -19,6 +19,8 @@ use crate::planner::timeouts::{API_TIMEOUT_SECONDS, VOLUME_DELETE_TIMEOUT_SECOND
 
 pub const DELETED: &str = "its tier's reclaim policy is Delete";
 
+const LEFT_OVER: &str = "an earlier run marked it for deletion";
+
 /// Adds the step that retains a volume when its PVC is deleted. Returns `None` if an earlier apply
 /// already retained it.
 pub fn retain_volume(
@@ -60,6 +62,7 @@ pub struct Purge {
     uid: String,
     deleted: DeletedData,
     claim_deletion: ClaimDeletion,
+    because: &'static str,
 }
 
 /// The progress of the deletion of a volume's PVC.
@@ -84,7 +87,12 @@ impl Purge {
             uid: live.uid().to_owned(),
             deleted: DeletedData::Volume(claims::volume_bytes(live)),
             claim_deletion: ClaimDeletion::Planned,
+            because: DELETED,
         }
+    }
+
+    pub fn because(self, because: &'static str) -> Self {
+        Self { because, ..self }
     }
 
     /// States that the plan moves all replicas off the volume's member first.
@@ -106,7 +114,7 @@ impl Purge {
     /// Adds the step that permanently deletes the volume, with `expects` as extra preconditions.
     pub fn add_step(self, plan: &mut PlanDraft, mut after: BTreeSet<StepId>, expects: Vec<Expect>) {
         let id = self.id();
-        let Self { claim, claim_uid, volume, uid, deleted, claim_deletion } = self;
+        let Self { claim, claim_uid, volume, uid, deleted, claim_deletion, because } = self;
         if claim_deletion == ClaimDeletion::Pending {
             let title = format!("wait for {volume} to be released");
             let because = "a Bound volume cannot be deleted";
@@ -134,7 +142,7 @@ impl Purge {
             action,
             Effect::deletion(deleted),
             title,
-            DELETED,
+            because,
             after,
             VOLUME_DELETE_TIMEOUT_SECONDS,
         );
@@ -169,5 +177,6 @@ pub fn leftover_purge(
     let summary = live.as_volume().capacity().unwrap_or_default().to_owned();
     let because = format!("an earlier run deleted its PVC {}", claim.name);
     plan.record(key, ChangeOperation::Delete, &because, summary);
-    Some(Purge { claim_deletion, ..Purge::new(claim, claim_uid, key, live) })
+    let purge = Purge::new(claim, claim_uid, key, live).because(LEFT_OVER);
+    Some(Purge { claim_deletion, ..purge })
 }

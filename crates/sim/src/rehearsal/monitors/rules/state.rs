@@ -88,6 +88,8 @@ pub struct SafetyMonitor {
     pub(super) prepared_tiers: BTreeSet<String>,
     /// The UID and volume name of each PVC in a storage tier that sets `reclaim = "retain"`.
     pub(super) retained_claims: BTreeMap<ObjectKey, (String, String)>,
+    /// The clusters whose retained volumes the user has agreed to delete, by their names at creation.
+    pub(super) discarded_clusters: BTreeSet<String>,
     /// PVCs that tsinfra may delete, for example because their member was removed.
     pub(super) deletable_claims: BTreeSet<ObjectKey>,
     /// StatefulSets that tsinfra scaled in, with the new size. Each scale-in was checked against
