@@ -254,3 +254,22 @@ fn local_volume_needs_the_hostname_label_of_its_node() {
     apply_all(&world, &on("rack-7"));
     assert_eq!(node_of(&world, "db-data-0"), "worker-1");
 }
+
+/// The nodes without such disks must not count for the spread.
+#[test]
+fn labeled_nodes_run_one_member_on_each_disk() {
+    let world = sandbox();
+    for node in ["worker-1", "worker-2", "worker-3"] {
+        let labels = json!({ "metadata": { "labels": { "disk": "nvme" } } });
+        edit(&world, "kubectl-label", &ObjectKey::cluster_scoped(Kind::Node, node), labels);
+    }
+    let tier = "kind = \"local\"\nnodes = { disk = \"nvme\" }\npath = \"/mnt/{index}\"\nper_node = 4\ncapacity = \"20Gi\"";
+    let text = changed(STACK, "kind = \"csi\"\nclass = \"local-storage\"", tier);
+    let text = changed(&text, "nodes = 3", "nodes = 6");
+
+    apply_all(&world, &stack(&text));
+    assert_settled(&world, &stack(&text));
+    let heavier = stack(&changed(&text, "memory = \"2Gi\"", "memory = \"3Gi\""));
+    apply_all(&world, &heavier);
+    assert_settled(&world, &heavier);
+}

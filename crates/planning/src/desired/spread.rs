@@ -22,7 +22,7 @@ use super::storage::{self, TierHosts, hostname};
 pub(super) fn when_unsatisfiable(input: PoolInput<'_>, hosts: &TierHosts) -> &'static str {
     let PoolInput { stack, observed, pool, set, .. } = input;
     let is_preferred = is_preferred_already(observed, set)
-        || must_share_nodes(stack, pool, hosts)
+        || must_share_nodes(stack, pool, hosts, is_new(observed, set))
         || volumes_violate_spread(observed, pool, set);
     if is_preferred { PREFERRED } else { "DoNotSchedule" }
 }
@@ -37,10 +37,15 @@ fn is_preferred_already(observed: &Observed, set: &ObjectKey) -> bool {
 /// True if fewer nodes offer all of a pool's local storage tiers than the pool has members. Some
 /// members must then share a node, and `DoNotSchedule` would keep a restarted pod off the node that
 /// holds its volumes.
-fn must_share_nodes(stack: &Stack, pool: &Pool, hosts: &TierHosts) -> bool {
-    let is_declared = |tier: &&Tier| matches!(tier.kind, TierKind::Local(_));
+fn must_share_nodes(stack: &Stack, pool: &Pool, hosts: &TierHosts, is_new: bool) -> bool {
+    // The nodes with a label come and go, which must not restart a running pool.
+    let is_counted = |tier: &&Tier| is_new || matches!(tier.kind, TierKind::Local(_));
     let tiers = pool.storage().filter_map(|(_, storage)| stack.storage.get(&storage.tier));
-    hosts.fewer_than(pool.nodes as usize, tiers.filter(is_declared)).is_some()
+    hosts.fewer_than(pool.nodes as usize, tiers.filter(is_counted)).is_some()
+}
+
+fn is_new(observed: &Observed, set: &ObjectKey) -> bool {
+    !observed.objects.contains_key(set) && observed.pods_of(set).next().is_none()
 }
 
 /// True if a pool's volumes are spread too unevenly for `DoNotSchedule`: one node has at least two

@@ -72,7 +72,10 @@ fn capacity_refusal(
                 "add volumes so that every zone has the same number, label each node with its \
                  zone, or exclude the zones without volumes with `pod.node_selector`"
             }
-            (true, true) => "add volumes on nodes that do not already run a member of this pool",
+            (true, true) => {
+                "add volumes on nodes that do not already run a member of this pool, or exclude \
+                 the nodes without volumes with `pod.node_selector`"
+            }
             (true, false) => {
                 "add the missing volumes to their tiers, so that each new member finds all its \
                  volumes on one node"
