@@ -3,6 +3,7 @@
 use std::fs;
 
 use serde_json::{Value, json};
+use tsinfra::plan::actions::volume::node_affinity;
 
 use super::{NODE_COUNT, PodFixture};
 use crate::import::tools::{RELEASE, Tools};
@@ -18,7 +19,7 @@ fn real_database_survives_import() {
     let programs = Tools::install();
     let mut plant = PodFixture::enter("tsdb");
     let tools = Tools::new(programs, &plant.bed.kubeconfig, plant.name);
-    plant.install_chart(&tools);
+    plant.install_chart(&tools, plant.local_volumes());
     plant.start_writing();
     // With three data regions, a fourth DataNode is due a replica.
     plant.add_database();
@@ -41,6 +42,44 @@ fn real_database_survives_import() {
     plant.assert_all_rows();
     assert_eq!(plant.cluster_id(), cluster_id);
     restart_and_scale(plant, &tools, &cluster_id);
+}
+
+/// A member that started on a different node would find an empty directory there.
+#[test]
+#[ignore = ".ci/explore pods"]
+fn real_members_stay_with_their_host_paths() {
+    let programs = Tools::install();
+    let mut plant = PodFixture::enter("tsdb");
+    let tools = Tools::new(programs, &plant.bed.kubeconfig, plant.name);
+    plant.install_chart(&tools, plant.host_path_volumes());
+    plant.start_writing();
+    let nodes = |plant: &PodFixture| {
+        ["confignode-0", "datanode-0", "datanode-1", "datanode-2"].map(|pod| plant.node_of(pod))
+    };
+    let before = nodes(&plant);
+
+    plant.import();
+    plant.run("taken over", &["apply", "--auto-approve", "--consent", &format!("helm/{RELEASE}")]);
+    let volumes = tools.list("pv");
+    let pinned = volumes.iter().filter(|volume| volume["spec"]["nodeAffinity"].is_object());
+    assert_eq!(pinned.count(), before.len());
+
+    let pods = tools.identities("pods");
+    plant.run("restarted", &["restart", "--auto-approve"]);
+    for (name, pod) in tools.identities("pods") {
+        assert_ne!(pods[&name]["uid"], pod["uid"], "{name} did not restart");
+    }
+    assert_eq!(nodes(&plant), before);
+
+    let written = plant.stop_writing();
+    plant.assert_rows(written);
+}
+
+fn volume(name: &str, size: &str, mut spec: Value) -> Value {
+    spec["storageClassName"] = json!("local-storage");
+    spec["accessModes"] = json!(["ReadWriteOnce"]);
+    spec["capacity"] = json!({ "storage": size });
+    json!({ "apiVersion": "v1", "kind": "PersistentVolume", "metadata": { "name": name }, "spec": spec })
 }
 
 fn restart_and_scale(mut plant: PodFixture, tools: &Tools, cluster_id: &str) {
@@ -70,25 +109,33 @@ fn restart_and_scale(mut plant: PodFixture, tools: &Tools, cluster_id: &str) {
 }
 
 impl PodFixture {
-    /// Creates local volumes as the vendor's guide does, installs the chart, and waits until every DataNode responds.
-    fn install_chart(&self, tools: &Tools) {
-        let volume = |node: &str, path: &str, size: &str| {
+    fn local_volumes(&self) -> Vec<Value> {
+        let local = |node: &str, path: &str, size: &str| {
             fs::create_dir_all(self.nodes.path(node, path)).expect("a directory");
-            let on_node =
-                json!({ "key": "kubernetes.io/hostname", "operator": "In", "values": [node] });
-            json!({
-                "apiVersion": "v1",
-                "kind": "PersistentVolume",
-                "metadata": { "name": format!("{node}-{}", path.replace('/', "-")) },
-                "spec": {
-                    "storageClassName": "local-storage",
-                    "accessModes": ["ReadWriteOnce"],
-                    "capacity": { "storage": size },
-                    "local": { "path": format!("/{path}") },
-                    "nodeAffinity": { "required": { "nodeSelectorTerms": [{ "matchExpressions": [on_node] }] } },
-                },
-            })
+            let spec = json!({ "local": { "path": format!("/{path}") }, "nodeAffinity": node_affinity(node) });
+            volume(&format!("{node}-{}", path.replace('/', "-")), size, spec)
         };
+
+        // Reserve the small volume, or the ConfigNode could take the one that the fourth DataNode needs.
+        let mut config = local("worker-1", CONFIG_PATH, "1Gi");
+        config["spec"]["claimRef"] =
+            json!({ "namespace": self.name, "name": "map-confignode-confignode-0" });
+        let data = (1..=NODE_COUNT).map(|it| local(&format!("worker-{it}"), DATA_PATH, "10Gi"));
+        [config].into_iter().chain(data).collect()
+    }
+
+    /// Returns volumes without a node affinity, as Apache IoTDB's Kubernetes guide has them.
+    fn host_path_volumes(&self) -> Vec<Value> {
+        let on_any_node = |number: u32| {
+            let source =
+                json!({ "path": format!("/{DATA_PATH}-{number}"), "type": "DirectoryOrCreate" });
+            volume(&format!("iotdb-{number}"), "10Gi", json!({ "hostPath": source }))
+        };
+        (0..4).map(on_any_node).collect()
+    }
+
+    /// Installs the chart, and waits until every DataNode responds.
+    fn install_chart(&self, tools: &Tools, volumes: Vec<Value>) {
         let class = json!({
             "apiVersion": "storage.k8s.io/v1",
             "kind": "StorageClass",
@@ -96,12 +143,7 @@ impl PodFixture {
             "provisioner": "kubernetes.io/no-provisioner",
             "volumeBindingMode": "WaitForFirstConsumer",
         });
-        // Reserve the small volume, or the ConfigNode could take the one that the fourth DataNode needs.
-        let mut config = volume("worker-1", CONFIG_PATH, "1Gi");
-        config["spec"]["claimRef"] =
-            json!({ "namespace": self.name, "name": "map-confignode-confignode-0" });
-        let data = (1..=NODE_COUNT).map(|it| volume(&format!("worker-{it}"), DATA_PATH, "10Gi"));
-        let items: Vec<Value> = [class, config].into_iter().chain(data).collect();
+        let items: Vec<Value> = [class].into_iter().chain(volumes).collect();
         tools.apply(&json!({ "apiVersion": "v1", "kind": "List", "items": items }).to_string());
 
         tools.run(&format!("helm install {RELEASE} CHART"));
