@@ -66,6 +66,7 @@ mod idle_controllers;
 mod deleted_namespace;
 mod restored;
 mod resumed;
+mod retained_deletion;
 mod schema;
 mod selected;
 mod separation;

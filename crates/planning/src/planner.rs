@@ -32,6 +32,8 @@ use tsinfra_model::inventory::Inventory;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::Observed;
 use tsinfra_model::plan::follow_up::FollowUp;
+use tsinfra_model::plan::operation::Operation;
+use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::selection::{Address, Selection};
 use tsinfra_model::plan::{Plan, PlanPurpose};
 use tsinfra_model::stack::Stack;
@@ -59,7 +61,7 @@ use crate::planner::rules::membership::{
 use crate::planner::rules::objects::{
     admission, consent, job_images, omissions, partial_plans, renamed, warnings,
 };
-use crate::planner::rules::storage::unpinned;
+use crate::planner::rules::storage::{retained_deletion, unpinned};
 use crate::planner::steps::ownership::{adopt, take_over};
 use crate::planner::steps::rebalance::place_databases;
 use crate::planner::steps::storage::pin_volumes;
@@ -99,11 +101,21 @@ pub fn plan_selection(input: &PlanInput<'_>, selection: &Selection) -> Plan {
         return plan;
     }
     let scope = PlanScope::new(input, selection);
-    if let Some(plan) = plan_pins(input, &scope) {
-        return plan;
+    let Some(pins) = plan_pins(input, &scope) else { return plan_clusters(input, &scope) };
+    if *input.operation == Operation::Apply {
+        return pins;
     }
-    let Some(recovery) = plan_recovery(input, &scope, None) else {
-        let request = plan_request(input, &scope);
+
+    // A mistaken command must not take an irreversible step before it is refused.
+    let mut request = plan_clusters(input, &scope);
+    request.refusals.retain(|refusal| refusal.rule != Rule::Node);
+    if request.refusals.is_empty() { pins } else { request }
+}
+
+fn plan_clusters(input: &PlanInput<'_>, scope: &PlanScope<'_>) -> Plan {
+    let selection = scope.selection;
+    let Some(recovery) = plan_recovery(input, scope, None) else {
+        let request = plan_request(input, scope);
         return plan_namespace(input, &request).unwrap_or(request);
     };
     let Some(others) = beside_recovery(input, selection, &recovery) else { return recovery };
@@ -112,8 +124,7 @@ pub fn plan_selection(input: &PlanInput<'_>, selection: &Selection) -> Plan {
     if !request.refusals.is_empty() {
         return recovery;
     }
-    let recovery =
-        plan_recovery(input, &scope, Some(request.inventory.clone())).unwrap_or(recovery);
+    let recovery = plan_recovery(input, scope, Some(request.inventory.clone())).unwrap_or(recovery);
     combine(recovery, request)
 }
 
@@ -261,6 +272,7 @@ fn review(input: &PlanInput<'_>, draft: &mut PlanDraft) {
         draft.findings = renamed::consolidate(input, std::mem::take(&mut draft.findings));
         draft.findings.merge(warnings::report(input, &draft.findings));
     }
+    draft.findings.merge(unpinned::warn_stopped(input, &draft.changes));
     draft.findings.merge(compute_pools::warn(input, draft));
     draft.findings.merge(database_consents::warn_weaker_durability(draft));
     draft.findings.merge(job_images::report(draft));
@@ -323,6 +335,7 @@ fn finish(input: &PlanInput<'_>, mut draft: PlanDraft, scope: &PlanScope<'_>) ->
     plan.refusals.extend(quorum::refuse_blocked_rollouts(input, &plan, scope).refusals);
     plan.refusals.extend(partial_plans::check(input, &plan, scope).refusals);
     plan.refusals.extend(partial_plans::refuse_deferred_scale_in(input, &plan, scope).refusals);
+    plan.refusals.extend(retained_deletion::refuse_partial_selection(input, &plan).refusals);
     let mut plan = seal(input, plan, scope.selection);
     if plan.selection.is_none() {
         plan.is_state_outdated =

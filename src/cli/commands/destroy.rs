@@ -23,12 +23,11 @@ Examples:
   # Destroy the stack, including a protected cluster
   tsinfra destroy stack.toml --consent cluster.history
 
-Warning: data loss. In storage tiers with `reclaim = \"delete\"`, this command deletes the PVCs, \
-                                   the
-volumes and their data.
+Warning: data loss. In storage tiers with `reclaim = \"delete\"`, this command deletes the
+PVCs, the volumes and their data.
 
-In tiers with `reclaim = \"retain\"`, PVCs and volumes are kept, and a later apply reuses them. The
-namespace is never deleted.";
+In tiers with `reclaim = \"retain\"`, PVCs and volumes are kept, and a later apply reuses them. To
+delete them instead, pass --consent cluster.NAME.delete-volumes. The namespace is never deleted.";
 
 /// Options of `destroy`.
 #[derive(Debug, Args)]

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use serde_json::json;
+
 use super::actions::volume::node_affinity;
 use super::invocation::{kubectl, quoted};
 use super::{Connection, Refusal};
@@ -266,8 +268,11 @@ impl KubectlCall {
             }
             Self::Rebind(key) => format!("patch {} -p {UNBIND}", resource(key)),
             Self::Pin(key) => {
-                let affinity = node_affinity(HOSTNAME_PLACEHOLDER);
-                format!(r#"patch {} -p '{{"spec":{{"nodeAffinity":{affinity}}}}}'"#, resource(key))
+                // The spaces let a terminal wrap the patch between its tokens.
+                let patch =
+                    json!({ "spec": { "nodeAffinity": node_affinity(HOSTNAME_PLACEHOLDER) } });
+                let patch = patch.to_string().replace(':', ": ").replace(',', ", ");
+                format!("patch {} -p '{patch}'", resource(key))
             }
             Self::Scale { set, replicas } => {
                 format!("scale {} --replicas={replicas}", resource(set))

@@ -7,7 +7,7 @@ use tsinfra_model::observed::{LiveObject, Observed};
 use tsinfra_model::plan::fix::HOSTNAME_PLACEHOLDER;
 
 use super::cluster::ClusterModel;
-use super::member::MemberModel;
+use super::member::{MemberIntent, MemberModel};
 use super::roster::RosterFilter;
 
 pub struct UnpinnedVolume<'m, 'a> {
@@ -21,9 +21,10 @@ pub struct UnpinnedVolume<'m, 'a> {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum DataLocation<'a> {
-    /// The member is Ready on the node with this hostname.
+    /// The member runs in its database, on the node with this hostname.
     Node(&'a str),
-    /// The member is down. It may be down because it has already started on the wrong node.
+    /// The database does not report the member as running. The member may already have started on
+    /// the wrong node.
     Unknown,
 }
 
@@ -34,7 +35,7 @@ pub fn can_pods_move(observed: &Observed) -> bool {
 }
 
 impl<'a> ClusterModel<'a> {
-    /// Omits the volumes of members that are down and have never joined the database.
+    /// Omits the volumes of members that have not joined the database yet, or have been drained.
     pub fn unpinned_volumes(&self, observed: &'a Observed) -> Vec<UnpinnedVolume<'_, 'a>> {
         let mut found = Vec::new();
         if !can_pods_move(observed) {
@@ -70,14 +71,19 @@ impl<'a> ClusterModel<'a> {
         observed: &Observed,
         member: &MemberModel<'a>,
     ) -> Option<DataLocation<'a>> {
-        // A seed member on an empty directory can become Ready with a new database.
+        // A member on an empty directory can become Ready, even with a new database of its own.
         let stored_id = observed.stored_cluster_id(self.name);
         let is_other_database =
             self.topology.zip(stored_id).is_some_and(|(topology, id)| topology.cluster_id != id);
+        let is_listed_as_running = member.listed.is_some_and(|(_, entry)| entry.is_reachable());
+        let has_its_data = member.has_ready_pod() && is_listed_as_running && !is_other_database;
 
         let hostname = member.live_node().and_then(|node| node.label(LABEL_HOSTNAME));
-        if let Some(hostname) = hostname.filter(|_| member.has_ready_pod() && !is_other_database) {
+        if let Some(hostname) = hostname.filter(|_| has_its_data) {
             return Some(DataLocation::Node(hostname));
+        }
+        if member.intent == MemberIntent::Surplus && member.is_unlisted() {
+            return None;
         }
 
         let may_have_joined = stored_id.is_some() && !member.is_unlisted();

@@ -3,7 +3,9 @@
 use tsinfra::k8s::object::{Kind, Labels, ObjectKey};
 use tsinfra::plan::fix::{Fix, KubectlCall, Subcommand};
 use tsinfra::plan::rule::Rule;
+use tsinfra::sandbox::DatabaseFault;
 
+use crate::audit::failures::WEEK;
 use crate::audit::host_paths::{mounts, with_tier};
 use crate::audit::site::{Command, Site, Start};
 use crate::audit::stacks::{NAMESPACE, plain};
@@ -92,6 +94,31 @@ fn member_that_is_down_starts_only_after_its_volume_is_pinned() {
         site.follow_advice();
         assert_eq!(mounts(&site.sandbox.snapshot()), before);
     }
+}
+
+#[test]
+fn only_requested_and_verified_volumes_are_pinned() {
+    let pinned = |site: &Site| {
+        let world = site.sandbox.snapshot();
+        let volumes = world.of_kind(Kind::PersistentVolume);
+        volumes.filter(|(_, volume)| volume["spec"]["nodeAffinity"].is_object()).count()
+    };
+    let mut site = unpinned("iotdb");
+
+    let mut silent = site.copy();
+    silent.sandbox.modify_cluster(|world| {
+        world.fail_database("mill/east", DatabaseFault::Unresponsive, WEEK)
+    });
+    silent.attempt(Command::Apply, &[]);
+    assert_eq!(pinned(&silent), 0);
+
+    assert!(!site.attempt(Command::Replace("east-data-1".to_owned()), &[]).is_success);
+    assert_eq!(pinned(&site), 0);
+
+    site.succeed(Command::Target("cluster.east.pool.config".to_owned()));
+    assert_eq!(pinned(&site), 3);
+    site.succeed(Command::Restart("east-data-1".to_owned()));
+    assert_eq!(pinned(&site), 6);
 }
 
 #[test]

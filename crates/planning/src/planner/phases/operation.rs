@@ -13,7 +13,7 @@ use crate::planner::phases::{apply, maintenance};
 use crate::planner::rules::databases::{certificates, database_identity};
 use crate::planner::rules::membership::shape;
 use crate::planner::rules::objects::{changes, drift};
-use crate::planner::rules::storage::{interrupted_destroy, unpinned};
+use crate::planner::rules::storage::interrupted_destroy;
 use crate::planner::steps::backup::{commands, wipe_scratch};
 use crate::planner::steps::databases::repair_replicas;
 use crate::planner::steps::ownership::{adopt, forget};
@@ -61,7 +61,6 @@ fn destroy(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection) {
     plan.findings.merge(drift::report(input, Changes::new()).1);
     delete_objects::destroy_stack(input, plan, selection);
     plan.findings.merge(interrupted_destroy::warn_partial_retention(input, &plan.changes));
-    plan.findings.merge(unpinned::warn_destroyed(input, &plan.changes));
     plan.findings.merge(certificates::warn_deleted(input, &plan.changes));
     helper_job::delete_leftovers(input, plan, &BTreeSet::new());
 }

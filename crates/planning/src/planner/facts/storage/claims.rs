@@ -11,6 +11,10 @@ use crate::planner::input::PlanInput;
 
 const ANNOTATION_PROVISIONED_BY: &str = "pv.kubernetes.io/provisioned-by";
 
+/// Marks a volume that only the consent of [`deletion_consent`] may delete, although it is held for
+/// deletion. The mark of an interrupted destroy must not let a later scale-in delete it.
+pub const LABEL_RETAINED: &str = "tsinfra.dev/retained";
+
 pub enum DeletionEffect<'a> {
     /// The data and the PVC are kept, for the given reason.
     Kept(KeepReason),
@@ -53,10 +57,15 @@ pub fn deletion_consent(stack: &Stack, cluster: &str) -> String {
     format!("{}.delete-volumes", stack.cluster_address(cluster))
 }
 
-/// True if the user has confirmed that `destroy` deletes the retained volumes of a PVC's cluster.
-pub fn has_deletion_consent(input: &PlanInput<'_>, claim: &LiveObject) -> bool {
-    let consent = claim.label(LABEL_CLUSTER).map(|cluster| deletion_consent(input.stack, cluster));
+/// True if the user has confirmed that `destroy` deletes the retained volumes of an object's cluster.
+pub fn has_deletion_consent(input: &PlanInput<'_>, object: &LiveObject) -> bool {
+    let consent = object.label(LABEL_CLUSTER).map(|cluster| deletion_consent(input.stack, cluster));
     *input.operation == Operation::Destroy && consent.is_some_and(|it| input.has_consent(it))
+}
+
+/// See [`LABEL_RETAINED`].
+pub fn needs_consent(volume: &LiveObject) -> bool {
+    volume.label(LABEL_RETAINED).is_some()
 }
 
 /// False if a PVC has a static volume. Kubernetes cannot delete the data of such a volume.
@@ -86,7 +95,8 @@ pub fn deletion_effect<'a>(input: &PlanInput<'a>, claim: &LiveObject) -> Deletio
     match volume_of(input, claim) {
         Some((key, volume)) if volume.as_volume().claim_uid() == Some(claim.uid()) => {
             let retains = volume.as_volume().reclaim_policy() == Some("Retain");
-            if retains && !is_discarded && !is_held(&volume.value, claim.uid()) {
+            let is_marked = is_held(&volume.value, claim.uid()) && !needs_consent(volume);
+            if retains && !is_discarded && !is_marked {
                 return DeletionEffect::Kept(KeepReason::VolumeRetains);
             }
             DeletionEffect::Purged(key, volume)

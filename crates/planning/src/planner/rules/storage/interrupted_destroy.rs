@@ -43,13 +43,13 @@ pub fn report_leftover_volumes(input: &PlanInput<'_>) -> Findings {
             1 => ("the volume", "its", "the volume"),
             _ => ("the volumes", "their", "one of the volumes"),
         };
-        let is_retained = volumes.iter().any(|volume| is_retained(input, volume));
+        let mut live = volumes.iter().filter_map(|volume| input.observed.objects.get(*volume));
+        let needs_consent = live.any(claims::needs_consent);
         let (cluster, volumes) = (cluster.name(), count(volumes.len(), "volume"));
-        found.note(if has_claim && is_retained {
+        found.note(if needs_consent {
             format!(
-                "An interrupted destroy marked {volumes} in cluster `{cluster}` for deletion. \
-                 tsinfra deletes a marked volume after its PVC, whatever the tier's `reclaim`. To \
-                 retain {the_volumes}, remove {their} annotation {ANNOTATION_PURGE_WITH}."
+                "An interrupted destroy was about to delete {volumes} in cluster `{cluster}`. \
+                 tsinfra retains {the_volumes}, unless you repeat that destroy with its --consent."
             )
         } else if has_claim && is_running {
             format!(
@@ -72,15 +72,6 @@ pub fn report_leftover_volumes(input: &PlanInput<'_>) -> Findings {
         });
     }
     found
-}
-
-/// True if a destroy without consent would keep the PVC of a volume.
-fn is_retained(input: &PlanInput<'_>, volume: &ObjectKey) -> bool {
-    let objects = &input.observed.objects;
-    let claim = objects.get(volume).and_then(|volume| objects.get(&volume.claim_ref()?));
-    claim.is_some_and(|claim| {
-        matches!(claims::deletion_effect(input, claim), claims::DeletionEffect::Kept(_))
-    })
 }
 
 /// Warns if a destroy retains only some of a database's volumes, which are useless without the

@@ -3,14 +3,16 @@
 
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::LiveObject;
-use tsinfra_model::plan::ChangeOperation;
 use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::rule::Rule;
+use tsinfra_model::plan::step::StepName;
+use tsinfra_model::plan::{ChangeOperation, Plan};
 use tsinfra_model::wording::{bytes, count, summarize_names};
 
+use crate::planner::draft::delete_id;
 use crate::planner::facts::databases::database;
 use crate::planner::facts::objects::ownership;
-use crate::planner::facts::storage::claims;
+use crate::planner::facts::storage::claims::{self, DeletionEffect};
 use crate::planner::findings::{Changes, Findings};
 use crate::planner::input::PlanInput;
 
@@ -28,23 +30,57 @@ pub fn check(input: &PlanInput<'_>, cluster: &str, changes: &Changes) -> Finding
     });
     let consent = claims::deletion_consent(input.stack, cluster);
     let is_given = found.use_consent(input, &consent);
-    if kept.is_empty() {
+    let volumes =
+        Vec::from_iter(kept.iter().filter_map(|(_, claim)| claims::volume_of(input, claim)));
+    if volumes.is_empty() {
         return found;
     }
 
     if is_given {
         refuse_partial_deletion(input, &mut found, cluster, &kept);
     } else if kept.iter().all(|(_, claim)| can_be_deleted(input, claim)) {
-        let volumes = kept.iter().filter_map(|(_, claim)| claims::volume_of(input, claim));
-        let size = volumes.map(|(_, volume)| claims::volume_bytes(volume)).sum();
+        let size = volumes.iter().map(|(_, volume)| claims::volume_bytes(volume)).sum();
         let text = format!(
             "{} keeps {} ({}). If you no longer need that data, repeat the destroy with --consent \
              {consent}, which deletes it permanently.",
             input.stack.cluster_address(cluster),
-            count(kept.len(), "volume"),
+            count(volumes.len(), "volume"),
             bytes(size),
         );
         found.note_for(kept.iter().map(|(key, _)| *key), text);
+    }
+    found
+}
+
+/// Refuses a `--target` or an `--exclude` that leaves only some steps of a confirmed deletion.
+pub fn refuse_partial_selection(input: &PlanInput<'_>, plan: &Plan) -> Findings {
+    let mut found = Findings::default();
+    if *input.operation != Operation::Destroy {
+        return found;
+    }
+    let has_step = |name: StepName<'_>| plan.steps.contains_key(&name.into());
+
+    for roster in input.model.rosters() {
+        let mut confirmed = Vec::from_iter(ownership::owned_by_cluster(input, roster.name));
+        confirmed.retain(|(key, live)| {
+            key.kind == Kind::PersistentVolumeClaim
+                && claims::has_deletion_consent(input, live)
+                && matches!(claims::deletion_effect(input, live), DeletionEffect::Purged(..))
+        });
+
+        let has_begun = confirmed.iter().any(|(key, _)| {
+            has_step(StepName::Hold(key)) || plan.steps.contains_key(&delete_id(key))
+        });
+        if has_begun && !confirmed.iter().all(|(key, _)| has_step(StepName::Purge(key))) {
+            let address = input.stack.cluster_address(roster.name);
+            let consent = claims::deletion_consent(input.stack, roster.name);
+            let reason = format!(
+                "--consent {consent} covers all volumes of the cluster, but this partial plan omits some"
+            );
+            let help =
+                format!("select the whole cluster with --target {address}, or omit the consent");
+            found.block(&address, Rule::Reclaim, reason, help);
+        }
     }
     found
 }

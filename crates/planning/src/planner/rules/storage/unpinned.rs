@@ -5,7 +5,7 @@ use tsinfra_model::diagnosis::affinity::is_unpinned;
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::names;
 use tsinfra_model::plan::fix::{Fix, KubectlCall, Subcommand};
-use tsinfra_model::plan::operation::Operation;
+use tsinfra_model::plan::operation::{Maintenance, Operation};
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::step::Action;
 use tsinfra_model::plan::{ChangeOperation, Plan, PlanPurpose};
@@ -128,23 +128,32 @@ fn refuse(input: &PlanInput<'_>, found: &mut Findings, volume: &UnpinnedVolume<'
     found.block_with_fixes(&volume.key, Rule::Node, reason, help, fixes);
 }
 
-/// Only the pods show which nodes hold the retained data, and a destroy deletes them.
-pub fn warn_destroyed(input: &PlanInput<'_>, changes: &Changes) -> Findings {
+/// Only the pods show where the volumes are mounted, and a stop or a destroy deletes the pods.
+pub fn warn_stopped(input: &PlanInput<'_>, changes: &Changes) -> Findings {
     let mut found = Findings::default();
 
     for cluster in &input.model.clusters {
+        let stops_with_data = |claim: &ObjectKey| match input.operation {
+            Operation::Destroy => {
+                changes.get(claim).is_some_and(|change| change.operation == ChangeOperation::Keep)
+            }
+            Operation::Maintenance { task: Maintenance::Stop(names), .. } => {
+                names.contains(cluster.address.name())
+            }
+            _ => false,
+        };
+
         let mut places = Vec::new();
         for volume in cluster.unpinned_volumes(input.observed) {
-            let change = changes.get(volume.claim).map(|change| change.operation);
-            if let (Some(ChangeOperation::Keep), Some(node)) = (change, volume.member.node) {
+            if let Some(node) = volume.member.node.filter(|_| stops_with_data(volume.claim)) {
                 places.push(format!("{} on {node}", volume.key.name));
             }
         }
 
         if !places.is_empty() {
             let text = format!(
-                "the retained hostPath volumes of {} have no node affinity. To start the cluster \
-                 again, you may have to pin each volume to its node. They are mounted here: {}.",
+                "hostPath volumes of {} have no node affinity. Before the cluster can start again, \
+                 you may have to pin each one to the node with its data. They are mounted here: {}.",
                 cluster.address,
                 places.join(", ")
             );

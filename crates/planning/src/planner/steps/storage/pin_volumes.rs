@@ -28,7 +28,8 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, scope: &PlanScope<'_>)
         let mut places = BTreeSet::new();
         for volume in cluster.unpinned_volumes(input.observed) {
             let DataLocation::Node(hostname) = volume.location else { continue };
-            if is_owned(input, &volume) {
+            // A pin is irreversible, so a partial plan omits the volumes of other pools.
+            if is_owned(input, &volume) && scope.selection.selects(volume.claim, &scope.owners) {
                 pin(plan, &volume, hostname);
                 places.insert(format!("{} on {hostname}", volume.member.key.name));
             }
@@ -40,7 +41,7 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, scope: &PlanScope<'_>)
         has_steps = true;
         plan.findings.defer(format!(
             "The hostPath volumes of {} have no node affinity. This plan pins them to the nodes on \
-             which their members run: {}. No member restarts for that.",
+             which their members run: {}.",
             cluster.address,
             summarize_names(&Vec::from_iter(places.iter().map(String::as_str))),
         ));

@@ -6,15 +6,16 @@ use std::collections::BTreeSet;
 use tsinfra_model::diagnosis::volume::VolumeCondition;
 use tsinfra_model::k8s::object::{LABEL_CLUSTER, LABEL_POOL, LABEL_TIER, Labels, ObjectKey};
 use tsinfra_model::observed::LiveObject;
-use tsinfra_model::plan::ChangeOperation;
 use tsinfra_model::plan::actions::volume::is_held;
 use tsinfra_model::plan::effect::{DeletedData, Effect};
 use tsinfra_model::plan::step::{Action, Expect, Step, StepId, StepName, Until};
+use tsinfra_model::plan::{ChangeOperation, PlanPurpose};
 
 use crate::desired::labels;
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::storage::claims;
 use crate::planner::input::PlanInput;
+use crate::planner::steps::teardown::remove::keep;
 use crate::planner::timeouts::{API_TIMEOUT_SECONDS, VOLUME_DELETE_TIMEOUT_SECONDS};
 
 pub const DELETED: &str = "its tier's reclaim policy is Delete";
@@ -39,6 +40,9 @@ pub fn retain_volume(
     let mut labels: Labels = labels::for_stack(input.stack);
     for name in [LABEL_CLUSTER, LABEL_POOL, LABEL_TIER] {
         labels.extend(claim_live.label(name).map(|value| (name.to_owned(), value.to_owned())));
+    }
+    if claims::has_deletion_consent(input, claim_live) {
+        labels.insert(claims::LABEL_RETAINED.to_owned(), "true".to_owned());
     }
     let mut expects = vec![Expect::BelongsTo {
         object: volume.clone(),
@@ -174,6 +178,15 @@ pub fn leftover_purge(
             | VolumeCondition::Unknown { .. } => ClaimDeletion::Finished,
         },
     };
+    let lacks_consent = claims::needs_consent(live) && !claims::has_deletion_consent(input, live);
+    if lacks_consent && claim_deletion != ClaimDeletion::Reclaiming {
+        if input.purpose() == PlanPurpose::Destroy {
+            let consent = claims::deletion_consent(input.stack, live.label(LABEL_CLUSTER)?);
+            keep(plan, key, live, &format!("only --consent {consent} deletes it"));
+        }
+        return None;
+    }
+
     let summary = live.as_volume().capacity().unwrap_or_default().to_owned();
     let because = format!("an earlier run deleted its PVC {}", claim.name);
     plan.record(key, ChangeOperation::Delete, &because, summary);
