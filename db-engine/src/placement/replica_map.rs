@@ -11,8 +11,9 @@ use crate::placement::layout::{
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicaMap {
-    /// The internal addresses of the members that can hold regions, ordered by ID. The layout
-    /// identifies a member by its index here; `Topology::members` maps the address to the ID.
+    /// The internal addresses of the members that can hold regions. They are ordered by ID, except
+    /// that the empty members are in the order of their addresses. The layout identifies a member
+    /// by its index here; `Topology::members` maps the address to the ID.
     pub members: Vec<String>,
     /// Region group IDs, ascending. The layout identifies a group by its index here.
     pub groups: Vec<i64>,
@@ -90,15 +91,32 @@ pub struct ReportedReplica {
     pub is_leader: bool,
 }
 
+/// New members get their IDs in the order in which they happen to join. Placement breaks ties by a
+/// member's index, so that order would make a stage differ from its forecast.
+fn sort_empty_members(members: &mut [(String, MoveRole)], reported: &[ReportedReplica]) {
+    let holders = BTreeSet::from_iter(reported.iter().map(|replica| &replica.member));
+    let mut places = Vec::from_iter(0..members.len());
+    places.retain(|place| !holders.contains(&members[*place].0));
+
+    // A shorter address has the lower ordinal.
+    let mut empty = Vec::from_iter(places.iter().map(|place| members[*place].clone()));
+    empty.sort_by_cached_key(|(address, _)| (address.len(), address.clone()));
+    for (place, member) in places.into_iter().zip(empty) {
+        members[place] = member;
+    }
+}
+
 impl ReplicaMap {
     /// Builds the map from the reported replicas and the members that can hold replicas.
     ///
     /// # Errors
     /// A replica is on an unlisted member, or a member has two replicas of one group.
     pub fn new(
-        members: Vec<(String, MoveRole)>,
+        mut members: Vec<(String, MoveRole)>,
         reported: Vec<ReportedReplica>,
     ) -> Result<Self, InvalidGroup> {
+        sort_empty_members(&mut members, &reported);
+
         let (names, roles): (Vec<String>, Vec<MoveRole>) = members.into_iter().unzip();
         let indexes: BTreeMap<&str, u32> = names.iter().map(String::as_str).zip(0..).collect();
         let plain = |(index, role)| LayoutMember { move_role: role, ..LayoutMember::plain(index) };

@@ -25,6 +25,7 @@ mod dialects;
 mod leaders;
 mod load;
 mod removal;
+mod replica_order;
 mod lost;
 mod migrate;
 mod recorded;
