@@ -130,7 +130,7 @@ fn placed_histories_have_no_false_statement() {
 #[test]
 #[ignore = ".ci/run fast"]
 fn members_stay_with_their_host_paths() {
-    audit(generated(0..20), Mix::HOST_PATHS);
+    audit(generated(0..20).chain(generated(910_045..910_046)), Mix::HOST_PATHS);
 }
 
 #[test]

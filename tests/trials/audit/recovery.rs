@@ -244,6 +244,10 @@ impl Engineer<'_> {
             }
             StackChange::RevertSeedPool { old, new: ResourceAddress::Pool(cluster, new) } => {
                 document["cluster"][cluster]["pool"].as_object_mut().unwrap().remove(new);
+                // The validation rejects a [[moved]] block whose target is no longer declared.
+                if let Some(moved) = document.get_mut("moved").and_then(Value::as_array_mut) {
+                    moved.retain(|block| block["to"] != format!("cluster.{cluster}.pool.{new}"));
+                }
                 return self.edit(&StackChange::RestorePool(old.clone()));
             }
             StackChange::AddVolumes(tier) => {
