@@ -50,7 +50,8 @@ impl Audit<'_> {
     }
 
     fn host_paths(&mut self, pool: &FoundPool<'_>) {
-        let (observed, set) = (self.found.observed, pool.set.key);
+        let observed = self.found.observed;
+        let set = pool.set.key;
         let mut claims = (0..pool.nodes).flat_map(|ordinal| self.stack.names.claims(set, ordinal));
         let has_unpinned_volume = claims.any(|claim| {
             observed.objects.volumes_for(&claim).any(|(_, volume)| is_unpinned(&volume.value))

@@ -79,7 +79,7 @@ impl<'a> ClusterModel<'a> {
         let has_its_data = member.has_ready_pod() && is_listed_as_running && !is_other_database;
 
         let hostname = member.live_node().and_then(|node| node.label(LABEL_HOSTNAME));
-        if let Some(hostname) = hostname.filter(|_| has_its_data) {
+        if has_its_data && let Some(hostname) = hostname {
             return Some(DataLocation::Node(hostname));
         }
         if member.intent == MemberIntent::Surplus && member.is_unlisted() {

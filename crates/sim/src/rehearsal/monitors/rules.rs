@@ -122,8 +122,9 @@ impl SafetyMonitor {
     ) {
         let renames = StoredNames::read(cluster, stack).renames;
         for consent in consents {
-            let name =
-                consent.strip_prefix("cluster.").and_then(|it| it.strip_suffix(".delete-volumes"));
+            let name = consent
+                .strip_prefix("cluster.")
+                .and_then(|rest| rest.strip_suffix(".delete-volumes"));
             let address =
                 name.map(|name| renames.original_address(&ResourceAddress::cluster(name)));
             self.discarded_clusters.extend(address.map(|address| address.name().to_owned()));

@@ -60,7 +60,8 @@ pub fn deletion_consent(stack: &Stack, cluster: &str) -> String {
 /// True if the user has confirmed that `destroy` deletes the retained volumes of an object's cluster.
 pub fn has_deletion_consent(input: &PlanInput<'_>, object: &LiveObject) -> bool {
     let consent = object.label(LABEL_CLUSTER).map(|cluster| deletion_consent(input.stack, cluster));
-    *input.operation == Operation::Destroy && consent.is_some_and(|it| input.has_consent(it))
+    *input.operation == Operation::Destroy
+        && consent.is_some_and(|address| input.has_consent(address))
 }
 
 /// See [`LABEL_RETAINED`].

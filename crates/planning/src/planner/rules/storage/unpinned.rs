@@ -145,7 +145,9 @@ pub fn warn_stopped(input: &PlanInput<'_>, changes: &Changes) -> Findings {
 
         let mut places = Vec::new();
         for volume in cluster.unpinned_volumes(input.observed) {
-            if let Some(node) = volume.member.node.filter(|_| stops_with_data(volume.claim)) {
+            if stops_with_data(volume.claim)
+                && let Some(node) = volume.member.node
+            {
                 places.push(format!("{} on {node}", volume.key.name));
             }
         }

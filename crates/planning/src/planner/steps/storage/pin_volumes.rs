@@ -57,7 +57,8 @@ fn is_owned(input: &PlanInput<'_>, volume: &UnpinnedVolume<'_, '_>) -> bool {
 
 /// The step has the name of the PVC, because a forecast cannot know which volume a new PVC binds.
 fn pin(plan: &mut PlanDraft, volume: &UnpinnedVolume<'_, '_>, hostname: &str) {
-    let (uid, claim) = (volume.live.uid().to_owned(), volume.claim_uid.to_owned());
+    let uid = volume.live.uid().to_owned();
+    let claim = volume.claim_uid.to_owned();
     let mut expects = vec![Expect::BelongsTo {
         object: volume.key.clone(),
         uid: uid.clone(),
