@@ -8,5 +8,6 @@ pub mod fields;
 pub mod views;
 pub mod traffic;
 pub mod scheduling;
+pub mod patch;
 pub mod pod_patch;
 pub mod job;

@@ -4,6 +4,7 @@ use db_engine::workload::MEMBER_CONTAINERS;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use crate::k8s::patch::normalize;
 use crate::k8s::pod_patch::{self, all_containers, items, name_of};
 use crate::k8s::scheduling;
 use crate::stack::quantity::Quantity;
@@ -24,7 +25,7 @@ impl PodPatch {
         let base = if self.spec.is_null() { &json!({}) } else { &self.spec };
         // The parser has checked the type of every field.
         let mut merged = pod_patch::merge(base, &patch).unwrap_or_default();
-        pod_patch::normalize(&mut merged);
+        normalize(&mut merged);
         self.spec = merged;
         self.layers.push((path, patch));
     }
@@ -61,7 +62,7 @@ impl PodPatch {
             .map(|(_, layer)| layer)
             .chain([&mut copy.spec])
             .for_each(pod_patch::isolate);
-        pod_patch::normalize(&mut copy.spec);
+        normalize(&mut copy.spec);
         copy
     }
 

@@ -1,4 +1,4 @@
-//! The type of each field of a pod's `spec`.
+//! The type of each field of a Kubernetes object.
 //!
 //! `k8s_openapi` has no schema at run time, and ignores unknown fields. But its deserializers
 //! announce the type and the field names that they expect, so a deserializer that follows one path
@@ -7,9 +7,8 @@
 use std::fmt::Display;
 use std::iter;
 
-use k8s_openapi::api::core::v1::PodSpec;
 use serde::de::value::{MapDeserializer, SeqDeserializer};
-use serde::de::{self, Deserialize as _, Deserializer, IntoDeserializer, Visitor};
+use serde::de::{self, DeserializeOwned, Deserializer, IntoDeserializer, Visitor};
 
 /// The type of a field. The type is also the "error" with which the deserialization stops.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -36,10 +35,9 @@ impl de::Error for FieldShape {
     }
 }
 
-/// Returns the type of the field at `path` in a pod's `spec`. Any path element selects the items of
-/// a list.
-pub fn shape_at(path: &[String]) -> FieldShape {
-    PodSpec::deserialize(PathFollower(path)).err().unwrap_or(FieldShape::Unsupported)
+/// Returns the type of the field at `path` in an object.
+pub(super) fn shape_at<Object: DeserializeOwned>(path: &[String]) -> FieldShape {
+    Object::deserialize(PathFollower(path)).err().unwrap_or(FieldShape::Unsupported)
 }
 
 /// A deserializer of a document that contains only the remaining path.
