@@ -336,6 +336,8 @@ pub struct ClusterSpec {
     pub durability: Option<Durability>,
     /// True if the members run the engine's collector of metrics.
     pub runs_collector: bool,
+    /// Additional flags of the start command (KWDB).
+    pub start_flags: Vec<String>,
 }
 
 impl ClusterSpec {

@@ -22,6 +22,7 @@ pub mod rpc;
 pub mod settings;
 pub mod sim;
 pub mod split;
+pub mod start_flags;
 pub mod queries;
 mod users;
 pub mod workload;

@@ -49,7 +49,7 @@ fn restrict_user_ids(stage: &KubernetesEnv, namespace: &str) {
 }
 
 /// Repeats `plan` until its output contains `words`.
-fn plan_until(stage: &KubernetesEnv, words: &str) -> Run {
+pub(crate) fn plan_until(stage: &KubernetesEnv, words: &str) -> Run {
     let mut run = stage.tsinfra(&["plan"]);
     for _ in 1..PLANS_MAX {
         if run.unwrapped().contains(words) {

@@ -141,6 +141,7 @@ fn probe_spec(topology: &Topology, keep_days: u32) -> ClusterSpec {
         serves_tls: false,
         durability: None,
         runs_collector: false,
+        start_flags: Vec::new(),
     }
 }
 

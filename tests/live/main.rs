@@ -21,6 +21,7 @@ mod registry;
 mod journeys;
 mod admission;
 mod kills;
+mod object_patches;
 mod older_kubernetes;
 mod online_settings;
 mod kubernetes;

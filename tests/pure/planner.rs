@@ -48,6 +48,7 @@ mod modules;
 mod moved;
 mod concurrent_changes;
 mod network;
+mod object_patches;
 mod online_settings;
 mod ownership;
 mod pages;

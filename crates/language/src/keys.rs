@@ -14,6 +14,7 @@ mod key;
 mod lookup;
 pub(super) mod module;
 pub(super) mod aliases;
+mod patch;
 pub(super) mod pod;
 mod pool;
 mod schema;

@@ -14,6 +14,7 @@ mod moved;
 mod network;
 mod engine_tables;
 mod recovery;
+mod object_patch;
 mod patch;
 mod pod;
 mod pod_patch;

@@ -11,6 +11,7 @@ pub mod quantity;
 pub mod inherited;
 pub mod jobs;
 pub mod network;
+mod object_patch;
 mod tls;
 pub mod pod_patch;
 mod pod_options;
@@ -35,6 +36,7 @@ use db_engine::users::UserSpec;
 pub use jobs::{JobNode, JobOptions};
 pub use moves::ResourceMove;
 pub use network::{AllowedSources, Discovery, Metrics, TrafficSource};
+pub use object_patch::{ObjectPatch, SecretPatches};
 pub use pod_options::{PodIdentity, PodOptions, RunAsUser, Toleration};
 pub use pod_patch::PodPatch;
 pub use schedule::{CronSchedule, MaintenanceWindow, local_time};
@@ -128,6 +130,9 @@ pub struct Tier {
     pub prepare: Option<PrepareMode>,
     /// The policy for reusing released volumes.
     pub recycle: Recycle,
+    /// The patch of the StorageClass that tsinfra creates.
+    #[serde(default, skip_serializing_if = "ObjectPatch::is_empty")]
+    pub patch: ObjectPatch,
 }
 
 /// The policy for reusing a released local volume when a member needs a volume.
@@ -233,6 +238,9 @@ pub struct Cluster {
     /// Whether tsinfra creates the `credentials` Secret with a random password if the Secret does
     /// not exist.
     pub generates_password: bool,
+    /// The patches of the generated Secrets.
+    #[serde(default, skip_serializing_if = "SecretPatches::is_empty")]
+    pub secret_patches: SecretPatches,
     /// The URL of the database's REST service, or `None` to port-forward to a pod.
     pub url: Option<String>,
     /// The send rate limit of each member, in bytes per second, while tsinfra migrates region
@@ -265,6 +273,9 @@ pub struct Cluster {
     pub settings: BTreeMap<String, String>,
     /// Settings whose values come from Secrets.
     pub secret_settings: BTreeMap<String, SecretKey>,
+    /// Additional flags of the database's start command.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub start_flags: Vec<String>,
     /// The IANA time zone of the database containers, or `None` for the engine's default.
     pub timezone: Option<String>,
     pub pools: BTreeMap<String, Pool>,
@@ -328,6 +339,9 @@ pub struct Pool {
     pub secret_settings: BTreeMap<String, SecretKey>,
     /// The pod options, merged with the cluster's.
     pub pod: PodOptions,
+    /// The patch of the pool's headless Service.
+    #[serde(default, skip_serializing_if = "ObjectPatch::is_empty")]
+    pub service_patch: ObjectPatch,
     /// Which of `nodes`, `cpu` and `memory` the user did not set, so that a built-in default or an
     /// input's default applies.
     pub defaulted: BTreeSet<String>,
@@ -355,6 +369,9 @@ pub struct Storage {
     pub size: Quantity,
     /// The size up to which unattended runs expand a PVC that is filling up.
     pub max_size: Option<Quantity>,
+    /// The patch of each PVC.
+    #[serde(default, skip_serializing_if = "ObjectPatch::is_empty")]
+    pub patch: ObjectPatch,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -368,6 +385,9 @@ pub struct Expose {
     /// The Service's `loadBalancerClass`. Only [`ExposeKind::LoadBalancer`] has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub load_balancer_class: Option<String>,
+    /// The patch of the client Service.
+    #[serde(default, skip_serializing_if = "ObjectPatch::is_empty")]
+    pub patch: ObjectPatch,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

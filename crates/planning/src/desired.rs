@@ -6,6 +6,7 @@ pub mod deferred;
 pub mod seed;
 pub mod image_version;
 pub mod labels;
+pub mod member_claim;
 pub mod members;
 mod model;
 pub mod naming;

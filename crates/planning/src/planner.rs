@@ -59,15 +59,15 @@ use crate::planner::rules::membership::{
     restarts, rollout, shape,
 };
 use crate::planner::rules::objects::{
-    admission, consent, job_images, omissions, partial_plans, renamed, warnings,
+    admission, claim_admission, consent, job_images, omissions, partial_plans, renamed, warnings,
 };
 use crate::planner::rules::storage::{retained_deletion, unpinned};
 use crate::planner::steps::ownership::{adopt, take_over};
 use crate::planner::steps::rebalance::place_databases;
 use crate::planner::steps::storage::pin_volumes;
 
-/// The dry runs that [`plan`] needs: new or changed objects, and one pod of each pool that gets new
-/// pods. A destroy needs none.
+/// The dry runs that [`plan`] needs: new or changed objects, and one pod and PVC of each pool that
+/// gets new ones. A destroy needs none.
 pub fn dry_run_requests(
     stack: &Stack,
     desired: &Desired,
@@ -81,6 +81,7 @@ pub fn dry_run_requests(
         PlanPurpose::Apply => {
             let mut dry_run_requests = differences::dry_run_requests(stack, desired, observed);
             dry_run_requests.extend(admission::dry_run_requests(stack, desired, observed));
+            dry_run_requests.extend(claim_admission::dry_run_requests(stack, desired, observed));
             dry_run_requests
         }
         PlanPurpose::Refresh => differences::dry_run_requests(stack, desired, observed),

@@ -435,9 +435,11 @@ impl World for Sandbox {
             Action::Relabel { object, uid, labels } => {
                 patch_with(cluster, object, |live| labels::relabel_patch(object, live, uid, labels))
             }
-            Action::TakeOver { object, uid, patch } => patch_with(cluster, object, |live| {
-                takeover::takeover_patch(object, live, uid, patch)
-            }),
+            Action::TakeOver { object, uid, patch } | Action::Patch { object, uid, patch } => {
+                patch_with(cluster, object, |live| {
+                    takeover::takeover_patch(object, live, uid, patch)
+                })
+            }
             Action::Execute { member, database, statement } => {
                 users::execute(cluster, database, statement)
                     .unwrap_or_else(|| databases::execute(cluster, database, member, statement))

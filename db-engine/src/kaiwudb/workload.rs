@@ -9,15 +9,15 @@ mod import;
 
 use crate::cluster::{ClientProtocol, ClusterSpec, PoolSpec, Role, VolumeContent};
 use crate::engine::{ClientAccess, ClientEndpoint};
-use crate::kaiwudb::Kaiwudb;
 use crate::kaiwudb::compute::LOCALITY;
 use crate::kaiwudb::dialect::{KaiwudbDialect, ServerBinary};
 use crate::kaiwudb::pools::ATTRIBUTE_PREFIX;
 use crate::kaiwudb::queries::NODE;
+use crate::kaiwudb::{Kaiwudb, start_flags};
 use crate::process::ProcessKind;
 use crate::workload::{
     EnvValue, PEERS_VARIABLE, POOL_VARIABLE, PersistentDir, Port, Probe, ProbeCheck, VendorImage,
-    Workload,
+    Workload, escape_env,
 };
 
 /// The port for SQL and for traffic between nodes.
@@ -31,7 +31,8 @@ const GRACE_SECONDS: i64 = 300;
 /// The limit for the query before a stop, which does not return without a quorum.
 const LEASE_TIMEOUT_SECONDS: u32 = 30;
 
-/// The options that each get [`MEMORY_SHARE`] of the container's memory limit.
+/// The options that each get [`MEMORY_SHARE`] of the container's memory limit, unless
+/// `start_flags` sets them.
 const MEMORY_OPTIONS: [&str; 2] = ["cache", "max-sql-memory"];
 const MEMORY_SHARE: &str = "25%";
 
@@ -156,15 +157,17 @@ fn command(
         .separate_volumes
         .contains(&VolumeContent::Logs)
         .then(|| format!("--log-dir={LOG_DIR}"));
-    let end = [
-        format!("--http-addr=0.0.0.0:{HTTP_PORT}"),
-        format!("--store={}", program.store),
-        format!("--{}={MEMORY_SHARE}", MEMORY_OPTIONS[0]),
-        format!("--{}={MEMORY_SHARE}", MEMORY_OPTIONS[1]),
-        // The seed node needs `--join` too. Without it, a node that lost its data would bootstrap a
-        // new cluster.
-        format!("--join={}", join.collect::<Vec<String>>().join(",")),
-    ];
+    let mut end =
+        vec![format!("--http-addr=0.0.0.0:{HTTP_PORT}"), format!("--store={}", program.store)];
+    for option in MEMORY_OPTIONS {
+        if !cluster.start_flags.iter().any(|flag| start_flags::name_of(flag) == option) {
+            end.push(format!("--{option}={MEMORY_SHARE}"));
+        }
+    }
+    // The seed node needs `--join` too. Without it, a node that lost its data would bootstrap a new
+    // cluster.
+    end.push(format!("--join={}", join.collect::<Vec<String>>().join(",")));
+
     // Other KWDB nodes keep the default locality `region=NODE<id>`, which users rely on to place
     // table partitions.
     let locality = pool.role == Role::Compute;
@@ -177,6 +180,9 @@ fn command(
     if has_pool_attribute(cluster, pool) {
         command.push(format!("--attrs={ATTRIBUTE_PREFIX}$({POOL_VARIABLE})"));
     }
+
+    // Kubernetes expands `$(NAME)` in a command, as it does in a variable.
+    command.extend(cluster.start_flags.iter().map(|flag| escape_env(flag)));
     command
 }
 

@@ -30,6 +30,7 @@ pub(crate) fn cluster() -> ClusterSpec {
         serves_tls: false,
         durability: None,
         runs_collector: false,
+        start_flags: Vec::new(),
     }
 }
 

@@ -29,6 +29,7 @@ pub(crate) fn spec() -> ClusterSpec {
         serves_tls: false,
         durability: None,
         runs_collector: false,
+        start_flags: Vec::new(),
     }
 }
 

@@ -56,6 +56,10 @@ pub(crate) async fn perform(
             let compute_patch = |live: &Value| takeover::takeover_patch(key, live, uid, patch);
             merge_patch(api, "taking over", key, IfMissing::Stale, &compute_patch).await
         }
+        Action::Patch { object: key, uid, patch } => {
+            let compute_patch = |live: &Value| takeover::takeover_patch(key, live, uid, patch);
+            merge_patch(api, "patching", key, IfMissing::Stale, &compute_patch).await
+        }
         Action::Hold { volume: key, uid, claim, labels } => {
             let compute_patch = |live: &Value| volume::hold_patch(key, live, uid, claim, labels);
             merge_patch(api, "retaining", key, IfMissing::Stale, &compute_patch).await

@@ -40,15 +40,15 @@ pub(crate) async fn preview(
 }
 
 /// Returns `Preview::Unchecked` if RBAC denied a dry run, so that read-only users can plan, and
-/// records the missing permission to report with the finished plan. Returns `None` for pods, which
-/// users never need to create.
+/// records the missing permission to report with the finished plan. Returns `None` for the objects
+/// that a StatefulSet creates.
 fn unchecked_if_forbidden(
     api: &ApiClient,
     request: &DryRunRequest,
     result: &Result<Value, ApiError>,
 ) -> Option<Preview> {
     let Err(error) = result else { return None };
-    if request.object.kind == Kind::Pod {
+    if is_created_by_controller(request.object.kind) {
         return None;
     }
     let (verb, object) = (if request.uid.is_some() { "patch" } else { "create" }, &request.object);
@@ -58,6 +58,10 @@ fn unchecked_if_forbidden(
         }
         Preview::Unchecked("a dry run requires the same permissions as the actual write".to_owned())
     })
+}
+
+fn is_created_by_controller(kind: Kind) -> bool {
+    matches!(kind, Kind::Pod | Kind::PersistentVolumeClaim)
 }
 
 async fn dry_run(
@@ -117,8 +121,8 @@ fn to_preview(
         ApiError::Status(failure) if failure.is_already_exists() => {
             Ok(Preview::Stale(failure.message.clone()))
         }
-        // Kubernetes creates the members' pods, so the user does not need this permission.
-        _ if object.kind == Kind::Pod && error.is_permission_denied() => {
+        // Kubernetes creates the members' pods and PVCs, so the user does not need this permission.
+        _ if is_created_by_controller(object.kind) && error.is_permission_denied() => {
             Ok(Preview::Unchecked(error.explain(&attributes)))
         }
         ApiError::Status(failure) if failure.message.contains(NO_DRY_RUN) => {
@@ -127,8 +131,10 @@ fn to_preview(
         ApiError::Status(failure) if is_manifest_rejected(failure) => {
             Ok(Preview::Rejected(error.explain(&attributes)))
         }
-        // The pods' controller retries such errors, for example while a webhook restarts.
-        ApiError::Status(failure) if object.kind == Kind::Pod && failure.code >= 500 => {
+        // The StatefulSet controller retries such errors, for example while a webhook restarts.
+        ApiError::Status(failure)
+            if is_created_by_controller(object.kind) && failure.code >= 500 =>
+        {
             Ok(Preview::Unchecked(failure.message.clone()))
         }
         _ => Err(error.to_read_error(operation(), &attributes)),

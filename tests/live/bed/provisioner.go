@@ -78,6 +78,8 @@ func (p provisioner) Provision(_ context.Context, options controller.ProvisionOp
 			},
 		},
 	}
+	// As external-provisioner does. A claim binds no volume of a different class.
+	volume.Spec.VolumeAttributesClassName = claim.Spec.VolumeAttributesClassName
 	return volume, controller.ProvisioningFinished, nil
 }
 

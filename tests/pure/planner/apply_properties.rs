@@ -36,6 +36,7 @@ fn assert_needed(plan: &Plan, world: &MonitoredWorld) {
             Action::Orphan { object, .. } => panic!("{object} is deleted"),
             Action::Create { object, .. } => assert_eq!(before.get(object), None, "{object}"),
             Action::Update { object, .. }
+            | Action::Patch { object, .. }
             | Action::SetReclaim { volume: object, .. }
             | Action::Reserve { volume: object, .. }
             | Action::Expand { claim: object, .. } => {

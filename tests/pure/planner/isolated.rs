@@ -381,6 +381,10 @@ fn every_action_has_its_preconditions() {
                     && step.expects.iter().any(is_others_running);
                 ("delete a pod", has(&not_ready) || restarts)
             }
+            Action::Patch { object, uid, .. } => {
+                let (object, uid, digest) = (object.clone(), uid.clone(), String::new());
+                ("patch", has(&Expect::Unchanged { object, uid, digest }))
+            }
             Action::DeleteEmptySet { object, uid } => {
                 let (object, uid, digest) = (object.clone(), uid.clone(), String::new());
                 ("dissolve", has(&Expect::Unchanged { object, uid, digest }))

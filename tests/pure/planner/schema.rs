@@ -60,7 +60,10 @@ fn round_trip_as_kind(kind: Kind, manifest: &Value) -> serde_json::Result<Value>
         Kind::ClusterRole => round_trip::<ClusterRole>(manifest),
         Kind::ClusterRoleBinding => round_trip::<ClusterRoleBinding>(manifest),
         Kind::CronJob => round_trip::<CronJob>(manifest),
-        Kind::Node | Kind::PersistentVolumeClaim => panic!("tsinfra makes no {kind}"),
+        Kind::PersistentVolumeClaim => {
+            round_trip::<k8s_openapi::api::core::v1::PersistentVolumeClaim>(manifest)
+        }
+        Kind::Node => panic!("tsinfra makes no {kind}"),
     }
 }
 

@@ -31,6 +31,7 @@ fn quickstart_gets_defaults() {
         kind: ExposeKind::NodePort(Some(32667)),
         annotations: Default::default(),
         load_balancer_class: None,
+        patch: Default::default(),
     };
     assert_eq!(demo.expose, expose);
     let (config, data) = (&demo.pools["config"], &demo.pools["data"]);

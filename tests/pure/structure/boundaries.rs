@@ -93,7 +93,7 @@ fn collections_have_a_deterministic_order() {
 }
 
 /// The functions that reach a control plane with other permissions than `tsinfra rbac` prints for their stack.
-const OTHER_PERMISSIONS: [&str; 17] = [
+const OTHER_PERMISSIONS: [&str; 18] = [
     // This has an expired certificate, and therefore no permissions.
     "accidents.rs: expired_kubeconfig_is_reported",
     // The audit log records one user.
@@ -114,6 +114,8 @@ const OTHER_PERMISSIONS: [&str; 17] = [
     // These send single writes and do not run the binary.
     "late_writes.rs: deleted_lock_is_not_recreated",
     "late_writes.rs: create_does_not_overwrite",
+    // This tests a missing permission.
+    "object_patches.rs: apply_needs_no_permission_to_dry_run_a_claim",
     // This only labels the nodes.
     "older_kubernetes.rs: production_stacks",
     // The tests in real pods are about the database.

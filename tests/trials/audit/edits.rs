@@ -118,6 +118,18 @@ fn table_with(dice: &mut Dice, document: &Value, place: &Place) -> Option<Value>
             let secret = format!("{}-ingest", place.path[1]);
             json!({ "credentials": { "secret": secret, "generate": true }, name: ["load0"] })
         }
+        (".cluster.user.credentials", "patch") => {
+            let secret = format!("{}-ingest", place.path[1]);
+            json!({ "secret": secret, "generate": true, "patch": value_for(dice, &place.key) })
+        }
+        (".cluster.credentials", "patch") => {
+            let secret = format!("{}-root", place.path[1]);
+            json!({ "secret": secret, "generate": true, "patch": value_for(dice, &place.key) })
+        }
+        (".cluster.pool.storage", "patch") => with(claim_patch(dice)),
+        (".cluster.pool.storage.wal" | ".cluster.pool.storage.logs", "patch") => {
+            json!({ "tier": "kept", "size": "10Gi", "patch": claim_patch(dice) })
+        }
         (".cluster.user.credentials", _) => {
             json!({ "secret": format!("{}-ingest", place.path[1]), "generate": dice.one_in(2) })
         }
@@ -139,6 +151,14 @@ fn table_with(dice: &mut Dice, document: &Value, place: &Place) -> Option<Value>
         }
         _ => return None,
     })
+}
+
+fn claim_patch(dice: &mut Dice) -> Value {
+    dice.pick([
+        json!({ "metadata": { "labels": { "cost-center": "plant" } } }),
+        json!({ "metadata": { "annotations": { "owner": "ops" } } }),
+        json!({ "spec": { "volumeAttributesClassName": "gold" } }),
+    ])
 }
 
 fn set_key(dice: &mut Dice, document: &mut Value, place: &Place) {
@@ -192,6 +212,12 @@ fn common_edit(dice: &mut Dice, document: &mut Value) {
     if dice.one_in(12) {
         let database = dice.pick(["load0", "load0", "fresh"]);
         return stacks::place_database(dice, document, &name, database);
+    }
+
+    // A PVC patch re-creates the StatefulSet, so it interacts with most other edits and failures.
+    if dice.one_in(12) {
+        document["cluster"][&name]["pool"][&pool]["storage"]["patch"] = claim_patch(dice);
+        return;
     }
 
     let (key, value) = match dice.below(9) {

@@ -72,6 +72,7 @@ impl PermissionCollector {
             Action::Update { object, .. }
             | Action::Relabel { object, .. }
             | Action::TakeOver { object, .. }
+            | Action::Patch { object, .. }
             | Action::Scale { object, .. }
             | Action::Expand { claim: object, .. }
             | Action::Hold { volume: object, .. }

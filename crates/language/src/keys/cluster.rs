@@ -160,7 +160,7 @@ const IMAGE: [Key; 4] = [
     .example("[\"registry-login\"]"),
 ];
 
-const CREDENTIALS: [Key; 2] = [
+const CREDENTIALS: [Key; 3] = [
     Key::new(
         "secret",
         ValueType::Text,
@@ -177,10 +177,12 @@ const CREDENTIALS: [Key; 2] = [
         "generate",
         ValueType::Bool,
         "If `true`, tsinfra creates the Secret with a random password, unless the Secret exists. \
-         tsinfra never changes the Secret, and deletes it only together with the cluster's data.",
+         tsinfra never changes the password, and deletes the Secret only together with the \
+         cluster's data.",
     )
     .default("`false`")
     .example("true"),
+    super::patch::SECRET,
 ];
 
 const CONNECT: [Key; 1] = [Key::new(
@@ -198,7 +200,7 @@ pub(crate) const SERVICE_KINDS: [(&str, ExposeKind); 3] = [
     ("load-balancer", ExposeKind::LoadBalancer),
 ];
 
-const EXPOSE: [Key; 5] = [
+const EXPOSE: [Key; 6] = [
     Key::new(
         "kind",
         ValueType::Keyword(|| words(&SERVICE_KINDS)),
@@ -242,6 +244,7 @@ const EXPOSE: [Key; 5] = [
     )
     .default("the platform's default load balancer")
     .example("\"alibabacloud.com/nlb\""),
+    super::patch::CLIENT_SERVICE,
 ];
 
 const NETWORK_TABLES: [Key; 2] = [
@@ -342,7 +345,7 @@ const TLS: Key = Key::new(
 .default("no TLS for IoTDB; generated certificates for KaiwuDB")
 .example("{ generate = true, names = [\"tsdb.plant.example\"] }");
 
-const TLS_KEYS: [Key; 3] = [
+const TLS_KEYS: [Key; 4] = [
     Key::new(
         "generate",
         ValueType::Bool,
@@ -367,4 +370,5 @@ const TLS_KEYS: [Key; 3] = [
     )
     .only_for(EngineKind::Iotdb)
     .example("\"history-tls\""),
+    super::patch::SECRET,
 ];

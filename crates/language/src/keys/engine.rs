@@ -12,6 +12,8 @@ use super::pool;
 /// The key that selects a dialect, for engines that have several.
 pub(crate) const DIALECT: &str = "dialect";
 
+pub(crate) const START_FLAGS: &str = "start_flags";
+
 pub(crate) const SECRET_KEY: [Key; 2] = [
     Key::new("secret", ValueType::Text, "The name of a Secret in the stack's namespace.")
         .required()
@@ -59,11 +61,21 @@ pub(crate) fn keys(engine: EngineKind) -> Vec<Key> {
          the settings that it manages itself, and the names that KaiwuDB does not list. A plan \
          warns about the unknown names of other engines. To read a value from a Secret, use `{ secret = \"NAME\", key = \"KEY\" }`.",
     );
+    let flags = Key::new(
+        START_FLAGS,
+        ValueType::List(&ValueType::Text),
+        "Additional flags of `kwbase start`, each as `--NAME` or `--NAME=VALUE`. `--cache` and \
+         `--max-sql-memory` replace tsinfra's default of 25%. tsinfra rejects the other flags that \
+         it sets, such as `--store`. A change causes a rolling restart.",
+    );
+    let flags = flags.example("[\"--cache=35%\"]");
+    let flags = matches!(engine, EngineKind::Kaiwudb(_)).then_some(flags);
     let dialect = (!driver.info().dialects.is_empty()).then_some(dialect);
     counts
         .chain(dialect)
         .chain(insecure)
         .chain([settings])
+        .chain(flags)
         .map(|key| key.only_for(engine))
         .collect()
 }

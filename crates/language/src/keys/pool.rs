@@ -9,7 +9,7 @@ use super::pod;
 /// cluster's live state.
 pub(crate) const NODES_MAX: u32 = 1000;
 
-pub(crate) const POOL: [Key; 10] = [
+pub(crate) const POOL: [Key; 11] = [
     Key::new(
         "role",
         ValueType::Keyword(|| Role::ALL.map(Role::as_str).into()),
@@ -74,6 +74,12 @@ pub(crate) const POOL: [Key; 10] = [
     )
     .example("{ node_selector = { disktype = \"ssd\" } }"),
     Key::new(
+        "service",
+        ValueType::Table(|| vec![super::patch::HEADLESS_SERVICE]),
+        "Configures the pool's headless Service, which gives each member its DNS name.",
+    )
+    .example("{ patch.metadata.labels = { cost-center = \"plant\" } }"),
+    Key::new(
         "grace",
         ValueType::Duration,
         "The shutdown timeout of each pod (`terminationGracePeriodSeconds`). Values below 2 \
@@ -93,10 +99,11 @@ pub(crate) const POOL: [Key; 10] = [
     super::inherited::POOL_TABLE,
 ];
 
-const STORAGE: [Key; 5] = [
+const STORAGE: [Key; 6] = [
     VOLUME[0],
     VOLUME[1],
     VOLUME[2],
+    VOLUME[3],
     Key::new(
         VolumeContent::Wal.as_str(),
         ValueType::Table(|| VOLUME.into()),
@@ -112,7 +119,7 @@ const STORAGE: [Key; 5] = [
     .example("{ tier = \"ssd\", size = \"10Gi\" }"),
 ];
 
-const VOLUME: [Key; 3] = [
+const VOLUME: [Key; 4] = [
     Key::new(
         "tier",
         ValueType::Text,
@@ -138,6 +145,7 @@ const VOLUME: [Key; 3] = [
     )
     .default("no automatic expansion")
     .example("\"1Ti\""),
+    super::patch::CLAIM,
 ];
 
 const RESOURCES: [Key; 5] = [

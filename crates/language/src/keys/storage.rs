@@ -28,7 +28,7 @@ pub(super) const STORAGE: Key = Key::new(
      retained. Pools select a tier with `storage.tier`.",
 );
 
-const TIER: [Key; 14] = [
+const TIER: [Key; 15] = [
     Key::new(
         "kind",
         ValueType::Keyword(|| vec!["local", "csi"]),
@@ -121,7 +121,7 @@ const TIER: [Key; 14] = [
         "class",
         ValueType::Text,
         "The name of an existing StorageClass for a `csi` tier. `class` cannot be combined with \
-         `provisioner`, `parameters`, `expandable` or `binding`.",
+         `provisioner`, `parameters`, `expandable`, `binding` or `patch`.",
     )
     .example("\"gp3\""),
     Key::new(
@@ -148,6 +148,7 @@ const TIER: [Key; 14] = [
     )
     .default("`wait-for-first-consumer`")
     .example("\"immediate\""),
+    super::patch::STORAGE_CLASS,
 ];
 
 const VOLUME: [Key; 3] = [

@@ -37,7 +37,7 @@ const USER: [Key; 3] = [
     .example("[\"meters\"]"),
 ];
 
-const CREDENTIALS: [Key; 2] = [
+const CREDENTIALS: [Key; 3] = [
     Key::new("secret", ValueType::Text, "The name of a Secret with the key `password`.")
         .required()
         .example("\"ingest-login\"")
@@ -54,4 +54,5 @@ const CREDENTIALS: [Key; 2] = [
     )
     .default("`false`")
     .example("true"),
+    super::patch::SECRET,
 ];

@@ -120,8 +120,8 @@ fn for_each_storage_tier<'t>(storage: &mut TomlNode<'t>, change: &mut impl FnMut
     for (key, value) in storage.iter_mut() {
         match value.get_mut() {
             DeValue::String(tier) if key.get_ref() == "tier" => change(tier.to_mut()),
-            // A second volume, such as `wal`.
-            DeValue::Table(_) => for_each_storage_tier(value, change),
+            // A second volume, such as `wal`. A patch can have a label with the key `tier`.
+            DeValue::Table(_) if key.get_ref() != "patch" => for_each_storage_tier(value, change),
             _ => {}
         }
     }

@@ -6,10 +6,11 @@ use db_engine::cluster::{Durability, EngineKind, KaiwudbVariant, version_numbers
 use db_engine::drivers::driver;
 use hyper::Uri;
 use tsinfra_model::stack::quantity::Quantity;
-use tsinfra_model::stack::{Cluster, Expose, Spread, Stack};
+use tsinfra_model::stack::{Cluster, Expose, Spread, Stack, TlsSource};
 
 use super::{
-    backup, collector, engine_tables, image, inherited, network, pod, pool, timezone, tls, user,
+    backup, collector, engine_tables, image, inherited, network, object_patch, pod, pool, timezone,
+    tls, user,
 };
 use crate::names::{self, TextError, TextFormat};
 use crate::reader::{TomlTable, Value};
@@ -53,6 +54,8 @@ pub(super) fn read(name: String, table: &TomlTable<'_>, stack: &Stack) -> Cluste
         image,
         credentials: credentials.read("secret", Value::secret_name),
         generates_password: credentials.flag("generate"),
+        secret_patches: Default::default(),
+        start_flags: Vec::new(),
         url: table.table("connect").read("url", read_url),
         tls: table.read("tls", |value| tls::read(value, is_engine_valid.then_some(engine))),
         is_insecure: false,
@@ -71,6 +74,12 @@ pub(super) fn read(name: String, table: &TomlTable<'_>, stack: &Stack) -> Cluste
         inherited: Default::default(),
         restore: None,
     };
+    cluster.secret_patches.credentials =
+        object_patch::read_secret(&credentials, cluster.generates_password);
+    let generates_certificates = matches!(cluster.tls, Some(TlsSource::Generated(_)));
+    cluster.secret_patches.certificates =
+        object_patch::read_secret(&table.table("tls"), generates_certificates);
+
     let pod_options = pod::read(&table.table("pod"));
     for (name, pool) in table.read("pool", Value::named_entries) {
         let pool = pool::read(name.clone(), &pool.table_or_empty(), engine, &pod_options);
@@ -81,7 +90,7 @@ pub(super) fn read(name: String, table: &TomlTable<'_>, stack: &Stack) -> Cluste
     // Read this after the pools, because defaults may depend on the number of members.
     engine_tables::read(table, &mut cluster);
     if is_engine_valid {
-        cluster.users = user::read(table, &cluster);
+        user::read(table, &mut cluster);
         collector::complete(&metrics, &mut cluster);
     }
     timezone::read(table, &mut cluster);

@@ -3,14 +3,15 @@
 
 use std::collections::BTreeSet;
 
-use db_engine::cluster::{DatabaseSpec, EngineKind};
+use db_engine::cluster::{DatabaseSpec, EngineKind, KaiwudbVariant};
 use db_engine::drivers::driver;
 use db_engine::engine::{CountKey, CountKind, DatabaseKeys, Unsupported};
+use db_engine::kaiwudb::start_flags;
 use tsinfra_model::stack::Cluster;
 use tsinfra_model::stack::duration::{self, DAY_SECONDS};
 
 use super::settings;
-use crate::keys::engine::{self as keys, DIALECT};
+use crate::keys::engine::{self as keys, DIALECT, START_FLAGS};
 use crate::keys::{Key, ValueType};
 use crate::names;
 use crate::reader::{TomlTable, Value};
@@ -73,6 +74,27 @@ fn read_engine_table(table: &TomlTable<'_>, cluster: &mut Cluster, engine: Engin
     if let Some(settings) = table.get("settings") {
         (cluster.settings, cluster.secret_settings) = settings::read(&settings);
     }
+    if let EngineKind::Kaiwudb(variant) = engine {
+        cluster.start_flags = table.read(START_FLAGS, |flags| read_start_flags(flags, variant));
+    }
+}
+
+fn read_start_flags(value: &Value<'_>, variant: KaiwudbVariant) -> Vec<String> {
+    if !variant.is_default() {
+        let message = format!("`{START_FLAGS}` is not supported for {}", variant.title());
+        value.report_invalid(message, "only for dialect `kwdb`", "remove the key");
+        return Vec::new();
+    }
+
+    let mut flags = Vec::new();
+    for item in value.list() {
+        let Some(flag) = item.text() else { continue };
+        match start_flags::check(&flag) {
+            Ok(()) => flags.push(flag),
+            Err(Unsupported { reason, help, .. }) => item.report_invalid(reason, "here", help),
+        }
+    }
+    flags
 }
 
 /// Returns the `Cluster` field that stores the given count: schema replicas, data replicas or

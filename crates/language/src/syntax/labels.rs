@@ -2,24 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use tsinfra_model::k8s::object::is_reserved_key;
+
 use crate::diagnostics::{StackError, quoted};
 use crate::names::{self, LABEL_VALUE};
 use crate::reader::Value;
-
-/// The pod labels that tsinfra and Kubernetes set and depend on.
-const RESERVED: [&str; 7] = [
-    "app.kubernetes.io/name",
-    "app.kubernetes.io/instance",
-    "app.kubernetes.io/component",
-    "app.kubernetes.io/managed-by",
-    "controller-revision-hash",
-    "statefulset.kubernetes.io/pod-name",
-    "apps.kubernetes.io/pod-index",
-];
-
-/// The label and annotation key prefixes that users may not set: tsinfra's own and the Kubernetes
-/// ApplySet prefix.
-const RESERVED_PREFIXES: [&str; 2] = ["tsinfra.dev/", "applyset.kubernetes.io/"];
 
 pub(super) fn read_labels(value: &Value<'_>) -> BTreeMap<String, String> {
     let mut labels = BTreeMap::new();
@@ -72,10 +59,10 @@ fn check_key(key: &str, kind: &str, value: &Value<'_>) -> bool {
 }
 
 fn reject_reserved(key: &str, kind: &str, value: &Value<'_>) {
-    if RESERVED.contains(&key) || RESERVED_PREFIXES.iter().any(|prefix| key.starts_with(prefix)) {
+    if is_reserved_key(key) {
         let message = format!("{kind} {} is reserved", quoted(key));
         let error = StackError::new(message).label(value.key_span(), "reserved").help(
-            "tsinfra and Kubernetes use reserved keys to identify their pods. Choose a different \
+            "tsinfra and Kubernetes use reserved keys to identify their objects. Choose a different \
              key",
         );
         value.report(error);

@@ -8,6 +8,7 @@ use tsinfra_model::stack::network::{AllowedSources, Discovery, Metrics, TrafficS
 use tsinfra_model::stack::{Expose, ExposeKind};
 
 use super::labels::{read_annotations, read_labels, read_pod_labels};
+use super::object_patch::{self, PatchedObject};
 use crate::keys::cluster::SERVICE_KINDS;
 use crate::names::{DNS_LABEL, TextFormat, label_key};
 use crate::reader::{TomlTable, Value};
@@ -23,6 +24,7 @@ pub(super) fn read_expose(table: &TomlTable<'_>) -> Expose {
         ports: table.read("ports", read_protocols),
         annotations: table.read("annotations", read_annotations),
         load_balancer_class: table.read("load_balancer_class", |class| read_class(class, kind)),
+        patch: object_patch::read(table, PatchedObject::ClientService),
     }
 }
 

@@ -7,6 +7,7 @@ use db_engine::drivers::driver;
 use tsinfra_model::stack::quantity::Quantity;
 use tsinfra_model::stack::{PodOptions, Pool, ResourceBounds, Storage};
 
+use super::object_patch::{self, PatchedObject};
 use super::{inherited, pod, settings};
 use crate::diagnostics::StackError;
 use crate::findings::KeySpans;
@@ -63,6 +64,7 @@ pub(super) fn read(
         settings,
         secret_settings,
         pod,
+        service_patch: object_patch::read(&table.table("service"), PatchedObject::HeadlessService),
         defaulted,
         grace_seconds: i64::try_from(grace_seconds).unwrap_or(i64::MAX),
         ready_within_seconds: table.seconds_or_default("ready_within"),
@@ -121,6 +123,7 @@ fn read_volume(table: &TomlTable<'_>) -> Storage {
         tier: table.read("tier", Value::text).unwrap_or_default(),
         size: table.read("size", Value::quantity).unwrap_or(Quantity::from_bytes(0)),
         max_size: table.read("max_size", Value::quantity),
+        patch: object_patch::read(table, PatchedObject::Claim),
     }
 }
 

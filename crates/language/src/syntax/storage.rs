@@ -6,6 +6,7 @@ use tsinfra_model::stack::quantity::Quantity;
 use tsinfra_model::stack::{LocalVolume, Reclaim, Recycle, Tier, TierKind, VolumeBindingMode};
 
 use super::labels;
+use super::object_patch::{self, PatchedObject};
 use crate::diagnostics::quoted;
 use crate::keys::storage::{BINDINGS, PREPARE_MODES, RECLAIMS, RECYCLE_MODES};
 use crate::names::{self, CLASS_NAME, SUBDOMAIN, TextError, TextFormat};
@@ -24,6 +25,7 @@ pub(super) fn read(name: String, value: &Value<'_>) -> Tier {
         kind: TierKind::Local(Vec::new()),
         prepare: None,
         recycle: Recycle::Manual,
+        patch: Default::default(),
     };
     let Some(table) = value.table() else { return tier };
     let kind = table.read("kind", |kind| kind.word("storage kind"));
@@ -39,11 +41,15 @@ pub(super) fn read(name: String, value: &Value<'_>) -> Tier {
             table.keyword("recycle", "`recycle` mode", &RECYCLE_MODES).unwrap_or(tier.recycle);
         table.read("reclaim", check_local_reclaim);
         tier.kind = read_local(&table);
+        tier.patch = object_patch::read(&table, PatchedObject::LocalClass);
     } else {
         reject_foreign_keys(&table, &LOCAL_KEYS, "csi", "local");
         let reclaim = table.require("reclaim").as_ref().and_then(read_reclaim);
         tier.reclaim = reclaim.unwrap_or(tier.reclaim);
         tier.kind = read_csi(&table);
+        if !table.has("class") {
+            tier.patch = object_patch::read(&table, PatchedObject::CsiClass);
+        }
     }
     tier
 }
@@ -215,7 +221,7 @@ fn read_csi(table: &TomlTable<'_>) -> TierKind {
                 .unwrap_or(VolumeBindingMode::WaitForFirstConsumer),
         };
     };
-    for key in ["provisioner", "parameters", "expandable", "binding"] {
+    for key in ["provisioner", "parameters", "expandable", "binding", "patch"] {
         if let Some(value) = table.get(key) {
             let message = format!("`{key}` cannot be used with `class`");
             let help = "tsinfra does not modify an existing StorageClass. Remove the key that \

@@ -5,32 +5,34 @@ use std::collections::BTreeMap;
 use db_engine::drivers::driver;
 use db_engine::engine::Unsupported;
 use db_engine::users::{DatabaseAccess, UserManagement, UserRules, UserSpec};
-use tsinfra_model::stack::Cluster;
+use tsinfra_model::stack::{Cluster, ObjectPatch};
 
 use super::engine_tables::validate_database_name;
+use super::object_patch;
 use crate::diagnostics::quoted;
 use crate::reader::{TomlTable, Value};
 
 /// Reads the users of a cluster whose engine is valid.
-pub(super) fn read(table: &TomlTable<'_>, cluster: &Cluster) -> BTreeMap<String, UserSpec> {
-    let mut users = BTreeMap::new();
-    let Some(value) = table.get("user") else { return users };
+pub(super) fn read(table: &TomlTable<'_>, cluster: &mut Cluster) {
+    let Some(value) = table.get("user") else { return };
     let engine = match management(cluster) {
         Ok(engine) => engine,
         Err(Unsupported { reason, help, .. }) => {
             value.report_invalid(reason, "not supported", help);
-            return users;
+            return;
         }
     };
     for (name, value) in value.named_entries() {
         if let Err(Unsupported { reason, help, .. }) = validate_name(&name, engine.rules()) {
             let message = format!("invalid user name {}: {reason}", value.name());
             value.report_invalid(message, "invalid name", help);
-        } else if let Some(user) = read_user(&value, cluster, engine) {
-            users.insert(name, user);
+        } else if let Some((user, patch)) = read_user(&value, cluster, engine) {
+            if !patch.is_empty() {
+                cluster.secret_patches.users.insert(name.clone(), patch);
+            }
+            cluster.users.insert(name, user);
         }
     }
-    users
 }
 
 fn management(cluster: &Cluster) -> Result<&'static dyn UserManagement, Unsupported> {
@@ -70,15 +72,17 @@ fn validate_name(name: &str, rules: UserRules) -> Result<(), Unsupported> {
     Err(Unsupported::new(reason, help))
 }
 
+/// Reads a user, and the patch of its Secret.
 fn read_user(
     value: &Value<'_>,
     cluster: &Cluster,
     engine: &dyn UserManagement,
-) -> Option<UserSpec> {
+) -> Option<(UserSpec, ObjectPatch)> {
     let table = value.table()?;
     let credentials = table.table("credentials");
     let secret = credentials.read("secret", Value::secret_name);
     let generates_password = credentials.flag("generate");
+    let patch = object_patch::read_secret(&credentials, generates_password);
     let mut access = BTreeMap::new();
     for level in DatabaseAccess::ALL {
         let Some(list) = table.get(level.as_str()) else { continue };
@@ -95,7 +99,7 @@ fn read_user(
         // `write` comes last, and includes `read`.
         access.extend(databases.map(|database| (database, level)));
     }
-    Some(UserSpec { secret: secret?, generates_password, access })
+    Some((UserSpec { secret: secret?, generates_password, access }, patch))
 }
 
 fn read_database(

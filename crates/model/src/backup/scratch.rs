@@ -13,8 +13,8 @@ use crate::k8s::object::{Kind, LABEL_STACK};
 use crate::observed::{LiveObject, Observed};
 use crate::stack::addresses::ResourceAddress;
 use crate::stack::{
-    AllowedSources, BackupAt, BackupSpec, Cluster, JobOptions, LocalVolume, PodOptions, Pool,
-    PrepareMode, Stack, Tier, TierKind, TlsSource, TrafficSource,
+    AllowedSources, BackupAt, BackupSpec, Cluster, Expose, JobOptions, LocalVolume, PodOptions,
+    Pool, PrepareMode, SecretPatches, Stack, Tier, TierKind, TlsSource, TrafficSource,
 };
 
 /// Holds the name of a local tier that the cluster uses.
@@ -70,7 +70,12 @@ pub fn stack(
         credentials: cluster.credentials.as_ref().map(|_| format!("{name}-root")),
         generates_password: cluster.credentials.is_some(),
         tls: cluster.tls.as_ref().map(|_| TlsSource::Generated(BTreeSet::new())),
-        expose: Default::default(),
+        secret_patches: SecretPatches {
+            credentials: cluster.secret_patches.credentials.only_labels(),
+            certificates: cluster.secret_patches.certificates.only_labels(),
+            users: BTreeMap::new(),
+        },
+        expose: Expose { patch: cluster.expose.patch.only_labels(), ..Expose::default() },
         metrics: None,
         users: BTreeMap::new(),
         network_policy: cluster.network_policy.as_ref().map(|_| AllowedSources::default()),
@@ -144,7 +149,7 @@ fn isolate(pool: &Pool, jobs: &JobOptions) -> Pool {
         patch: pool.pod.patch.isolated(),
         ..pool.pod.clone()
     };
-    Pool { inherited: None, pod, ..pool.clone() }
+    Pool { inherited: None, pod, service_patch: pool.service_patch.only_labels(), ..pool.clone() }
 }
 
 /// The number of volumes that a copy and its original need on one tier. A backup from before a

@@ -237,6 +237,7 @@ kinds! {
     PersistentVolumeClaim("v1", "persistentvolumeclaims", Members, Managed) {} [
         Always.to("label, expand, rebind and delete the members' PVCs")
             .read(&["list"]).apply(&["get", "watch", "create", "patch", "delete"]),
+        Always.to("dry-run one PVC per volume of a pool to check that Kubernetes admits it").dry_run(&["create"]),
     ]
     /// A member's pod, created by the StatefulSet.
     Pod("v1", "pods", Members, Transient) { tracks_managers: false } [

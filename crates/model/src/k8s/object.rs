@@ -73,6 +73,14 @@ pub const ANNOTATION_SPREAD: &str = "tsinfra.dev/spread";
 /// Annotation of a pod: the digest of the `pod.patch` that its template includes.
 pub const ANNOTATION_POD_PATCH: &str = "tsinfra.dev/pod-patch";
 
+/// Annotation of a pod: the `start_flags` in its command. With this annotation, a change of the
+/// flags is never mistaken for a change that a newer tsinfra made.
+pub const ANNOTATION_START_FLAGS: &str = "tsinfra.dev/start-flags";
+
+/// Annotation of a PVC, a PVC template or a Secret with a password: the comma-separated fields that
+/// its `patch` has set.
+pub const ANNOTATION_PATCHED_FIELDS: &str = "tsinfra.dev/patched-fields";
+
 /// Annotation of a pod: the name of the database container, if it is not the engine's default
 /// container name.
 pub const ANNOTATION_CONTAINER: &str = "tsinfra.dev/container";
@@ -119,6 +127,26 @@ pub const ANNOTATION_REPLACE_AFTER: &str = "tsinfra.dev/replace-after";
 pub const ANNOTATION_SCHEDULES: &str = "tsinfra.dev/schedules";
 /// Annotation of a CronJob: the tsinfra release that stored the stack.
 pub const ANNOTATION_RELEASE: &str = "tsinfra.dev/release";
+
+/// The pod labels that tsinfra and Kubernetes set and depend on.
+const RESERVED_KEYS: [&str; 7] = [
+    "app.kubernetes.io/name",
+    "app.kubernetes.io/instance",
+    "app.kubernetes.io/component",
+    "app.kubernetes.io/managed-by",
+    "controller-revision-hash",
+    "statefulset.kubernetes.io/pod-name",
+    "apps.kubernetes.io/pod-index",
+];
+
+/// The label and annotation key prefixes that users may not set: tsinfra's own and the Kubernetes
+/// ApplySet prefix.
+const RESERVED_PREFIXES: [&str; 2] = ["tsinfra.dev/", "applyset.kubernetes.io/"];
+
+/// True for the key of a label or an annotation that users may not set.
+pub fn is_reserved_key(key: &str) -> bool {
+    RESERVED_KEYS.contains(&key) || RESERVED_PREFIXES.iter().any(|prefix| key.starts_with(prefix))
+}
 
 /// The provisioner of StorageClasses whose volumes are provisioned statically.
 pub const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";

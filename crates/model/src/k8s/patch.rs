@@ -1,9 +1,12 @@
 //! What the users' patches of all kinds of objects share: field types, required fields and the
 //! stored form.
 
+mod record;
 mod shape;
 
-use k8s_openapi::api::core::v1::PodTemplateSpec;
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, PodTemplateSpec, Secret, Service};
+use k8s_openapi::api::storage::v1::StorageClass;
+pub use record::{FieldEdit, PatchedField, PatchedFields, merge_patch_of};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -13,6 +16,10 @@ pub use shape::FieldShape;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PatchTarget {
     Pod,
+    Claim,
+    Service,
+    StorageClass,
+    Secret,
 }
 
 impl PatchTarget {
@@ -20,6 +27,10 @@ impl PatchTarget {
     pub fn title(self) -> &'static str {
         match self {
             Self::Pod => "pod",
+            Self::Claim => "PVC",
+            Self::Service => "Service",
+            Self::StorageClass => "StorageClass",
+            Self::Secret => "Secret",
         }
     }
 
@@ -28,6 +39,10 @@ impl PatchTarget {
     pub fn shape_at(self, path: &[String]) -> FieldShape {
         match self {
             Self::Pod => shape::shape_at::<PodTemplateSpec>(path),
+            Self::Claim => shape::shape_at::<PersistentVolumeClaim>(path),
+            Self::Service => shape::shape_at::<Service>(path),
+            Self::StorageClass => shape::shape_at::<StorageClass>(path),
+            Self::Secret => shape::shape_at::<Secret>(path),
         }
     }
 
@@ -36,6 +51,10 @@ impl PatchTarget {
     pub fn missing_fields(self, patch: &Value) -> Vec<Vec<String>> {
         let filled = match self {
             Self::Pod => with_required_fields::<PodTemplateSpec>(patch),
+            Self::Claim => with_required_fields::<PersistentVolumeClaim>(patch),
+            Self::Service => with_required_fields::<Service>(patch),
+            Self::StorageClass => with_required_fields::<StorageClass>(patch),
+            Self::Secret => with_required_fields::<Secret>(patch),
         };
 
         let mut found = Vec::new();
@@ -52,13 +71,14 @@ const OPEN_MAPS: [&str; 7] =
 
 /// The fields that the API server does not store if they are `false` or 0 (`omitempty` in
 /// `core/v1/types.go`).
-const OMITTED_IF_ZERO: [&str; 11] = [
+const OMITTED_IF_ZERO: [&str; 12] = [
     "readOnly",
     "stdin",
     "stdinOnce",
     "tty",
     "hostIPC",
     "hostPort",
+    "healthCheckNodePort",
     "initialDelaySeconds",
     "periodSeconds",
     "timeoutSeconds",

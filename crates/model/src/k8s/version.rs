@@ -65,6 +65,8 @@ pub enum KubernetesFeature {
     ExpansionRecovery,
     /// `seLinuxChangePolicy`. Older kubelets relabel a volume that several pods can mount.
     SeLinuxChangePolicy,
+    /// A PVC's `volumeAttributesClassName`.
+    VolumeAttributesClass,
     /// A pod gets the zone label of its node.
     PodZoneLabel,
     /// Exec and port-forward require the verb `create`, even over a GET.
@@ -81,6 +83,7 @@ impl KubernetesFeature {
             Self::KeepaliveSysctls | Self::NativeSidecars => 29,
             Self::ExpansionRecovery => 32,
             Self::SeLinuxChangePolicy => 33,
+            Self::VolumeAttributesClass => 34,
             Self::PodZoneLabel | Self::CreateForPodConnections => 35,
         };
         KubernetesVersion { minor }

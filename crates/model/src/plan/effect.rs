@@ -294,6 +294,7 @@ impl Step {
             | Action::Reserve { .. }
             | Action::Relabel { .. }
             | Action::TakeOver { .. }
+            | Action::Patch { .. }
             | Action::ResumeJob { .. }
             | Action::Expand { .. }
             | Action::Scale { .. }

@@ -235,6 +235,7 @@ pub fn required_effects(plan: &Plan, step: &Step) -> Option<BTreeSet<StepKind>> 
         | Action::Reserve { .. }
         | Action::Purge { .. }
         | Action::Relabel { .. }
+        | Action::Patch { .. }
         | Action::ResumeJob { .. }
         | Action::DeleteCompletedJob { .. }
         | Action::Expand { .. }

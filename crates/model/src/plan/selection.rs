@@ -462,6 +462,7 @@ fn is_performed(steps: &BTreeMap<StepId, Step>, key: &ObjectKey, change: &Change
         Action::Update { object, .. }
         | Action::SetReclaim { volume: object, .. }
         | Action::Reserve { volume: object, .. }
+        | Action::Patch { object, .. }
         | Action::Expand { claim: object, .. } => {
             change.operation == ChangeOperation::Update && object == key
         }

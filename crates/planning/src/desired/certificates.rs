@@ -56,6 +56,7 @@ pub fn object(
     for (name, value) in optional.into_iter().filter(|(_, value)| value.is_some()) {
         manifest["metadata"]["annotations"][name] = json!(value);
     }
+    cluster.secret_patches.certificates.merge_into(&mut manifest);
     let summary = "TLS certificates, valid for 5 years".to_owned();
     Some((key, DesiredObject::new(manifest, summary)))
 }

@@ -88,6 +88,7 @@ pub fn spec(stack: &Stack, cluster: &Cluster) -> ClusterSpec {
         serves_tls: cluster.tls.is_some(),
         durability: cluster.durability,
         runs_collector: cluster.collector().is_some(),
+        start_flags: cluster.start_flags.clone(),
     }
 }
 

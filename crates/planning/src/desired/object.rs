@@ -2,8 +2,12 @@
 
 use serde_json::{Value, json};
 use tsinfra_model::k8s::fields;
-use tsinfra_model::k8s::object::{Labels, ObjectKey};
+use tsinfra_model::k8s::object::{
+    ANNOTATION_PATCHED_FIELDS, Labels, ObjectKey, annotation, claim_templates,
+};
 use tsinfra_model::observed::{LiveObject, Memo};
+
+const TEMPLATES: &str = ".spec.volumeClaimTemplates";
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct DesiredObject {
@@ -42,9 +46,25 @@ impl DesiredObject {
             {
                 return Vec::new();
             }
-            fields::changed_fields(manifest, value, &live.own_fields(manifest))
+
+            let mut changed = fields::changed_fields(manifest, value, &live.own_fields(manifest));
+            // The additional fields of a live PVC template would otherwise count as defaults.
+            if drops_claim_patch(manifest, value) && !changed.iter().any(|path| path == TEMPLATES) {
+                changed.push(TEMPLATES.to_owned());
+            }
+            changed
         })
     }
+}
+
+/// True if a live PVC template has a patch, and the manifest's template has none.
+fn drops_claim_patch(manifest: &Value, live: &Value) -> bool {
+    let mut templates = claim_templates(manifest).iter().zip(claim_templates(live));
+    templates.any(|(wanted, live)| is_patched(live) && !is_patched(wanted))
+}
+
+fn is_patched(template: &Value) -> bool {
+    annotation(template, ANNOTATION_PATCHED_FIELDS).is_some()
 }
 
 /// Returns the manifest of an object: `fields`, with the object's type, name, namespace and labels.

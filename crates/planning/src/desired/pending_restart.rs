@@ -16,7 +16,8 @@ use db_engine::workload::{
 use serde_json::{Value, json};
 use tsinfra_model::k8s::fields;
 use tsinfra_model::k8s::object::{
-    self, ANNOTATION_PENDING_RESTART, ANNOTATION_TEMPLATE_REVISION, ObjectKey,
+    self, ANNOTATION_PENDING_RESTART, ANNOTATION_START_FLAGS, ANNOTATION_TEMPLATE_REVISION,
+    ObjectKey,
 };
 use tsinfra_model::k8s::views::PodView;
 use tsinfra_model::observed::replication::variable;
@@ -111,6 +112,8 @@ fn is_outdated_orphan(manifest: &Value, cluster: &Cluster, pod: &LiveObject) -> 
     changed.retain(|path| !pod.as_pod().is_redirected_probe(path));
     !changed.is_empty()
         && PodView(template).patch_digest() == pod.as_pod().patch_digest()
+        && object::annotation(template, ANNOTATION_START_FLAGS)
+            == pod.annotation(ANNOTATION_START_FLAGS)
         && changed.iter().all(|path| is_revised(cluster, template, &pod.value, path))
 }
 

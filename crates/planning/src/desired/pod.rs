@@ -12,7 +12,7 @@ use db_engine::drivers::driver;
 use db_engine::workload::{EnvValue, PersistentDir, Probe, ProbeCheck, Workload};
 use serde_json::{Map, Value, json};
 use tsinfra_model::inventory::{INHERITED_MEMBERS_KEY, Inventory};
-use tsinfra_model::k8s::object::{ANNOTATION_CONTAINER, ObjectKey};
+use tsinfra_model::k8s::object::{ANNOTATION_CONTAINER, ANNOTATION_START_FLAGS, ObjectKey};
 use tsinfra_model::k8s::views::{PodView, containers_mut};
 use tsinfra_model::names::ResourceNames;
 use tsinfra_model::observed::Observed;
@@ -45,6 +45,9 @@ pub fn template(
     let mut metadata = json!({ "labels": labels::for_pod(stack, cluster, pool) });
     let mut annotations = metrics::annotations(stack, cluster, pool);
     annotations.extend(pool.pod.annotations.clone());
+    if !cluster.start_flags.is_empty() {
+        annotations.insert(ANNOTATION_START_FLAGS.to_owned(), cluster.start_flags.join(" "));
+    }
     if !annotations.is_empty() {
         metadata["annotations"] = json!(annotations);
     }

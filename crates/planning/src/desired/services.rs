@@ -29,6 +29,15 @@ pub fn objects(
     }
     let inherited = cluster.inherited.services.keys();
     objects.extend(inherited.map(|name| inherited_service(stack, cluster, name)));
+
+    // An inherited Service can be the headless Service of a pool.
+    for pool in cluster.pools.values() {
+        let key = stack.names.service(&stack.stateful_set(&cluster.name, &pool.name));
+        if let Some(service) = objects.get_mut(&key) {
+            pool.service_patch.merge_into(&mut service.manifest);
+        }
+    }
+
     objects.extend(client_service(stack, cluster));
     objects.extend(network_policy::object(stack, cluster));
     objects.extend(metrics::pod_monitor(stack, cluster));
@@ -117,8 +126,15 @@ fn client_service(stack: &Stack, cluster: &Cluster) -> Option<(ObjectKey, Desire
     if let Some(class) = &cluster.expose.load_balancer_class {
         manifest["spec"]["loadBalancerClass"] = json!(class);
     }
-    let summary = format!("client access, {}", describe_ports(cluster.expose.kind, &ports));
-    let exposes = cluster.expose.kind != ExposeKind::ClusterIp;
+    cluster.expose.patch.merge_into(&mut manifest);
+
+    let mut summary = format!("client access, {}", describe_ports(cluster.expose.kind, &ports));
+    // Every node accepts traffic for an external address, whatever the Service's type is.
+    let has_external_addresses = manifest["spec"].get("externalIPs").is_some();
+    if has_external_addresses {
+        summary += ", also on external IP addresses";
+    }
+    let exposes = cluster.expose.kind != ExposeKind::ClusterIp || has_external_addresses;
     Some((key, DesiredObject { exposes, ..DesiredObject::new(manifest, summary) }))
 }
 

@@ -11,8 +11,9 @@ use tsinfra_model::k8s::object::{
     ANNOTATION_CURRENT_ADDRESS, ANNOTATION_PROTECT, ObjectKey, claim_templates,
     tier_address_annotation,
 };
+use tsinfra_model::k8s::patch::PatchedFields;
 use tsinfra_model::k8s::version::KubernetesFeature;
-use tsinfra_model::k8s::views::{ClaimView, claim_requests_mut};
+use tsinfra_model::k8s::views::{ClaimView, claim_requests_mut, claim_templates_mut};
 use tsinfra_model::observed::{Memo, Observed};
 use tsinfra_model::plan::actions::expansion::bytes;
 use tsinfra_model::stack::Storage;
@@ -138,14 +139,16 @@ fn claims(input: PoolInput<'_>) -> Vec<Value> {
     let claim = |(content, storage): (VolumeContent, &Storage)| {
         let class = stack.storage.get(&storage.tier).map(|tier| stack.storage_class(tier));
         let labels = labels::for_claim(stack, cluster, pool, &storage.tier);
-        json!({
+        let mut template = json!({
             "metadata": { "name": names.claim_template(content), "labels": labels },
             "spec": {
                 "accessModes": ["ReadWriteOnce"],
                 "storageClassName": class,
                 "resources": { "requests": { "storage": claim_size(input, content, storage).to_string() } },
             },
-        })
+        });
+        storage.patch.fields().write_to(&mut template);
+        template
     };
     pool.storage().map(claim).collect()
 }
@@ -204,5 +207,12 @@ pub fn copy_claim_sizes(other: &Value, manifest: &mut Value) {
         {
             *size = other.into();
         }
+    }
+}
+
+/// Copies the patched fields of the PVC templates from one StatefulSet to another.
+pub fn copy_claim_patches(other: &Value, manifest: &mut Value) {
+    for (template, other) in claim_templates_mut(manifest).zip(claim_templates(other)) {
+        PatchedFields::recorded_on(other).write_to(template);
     }
 }

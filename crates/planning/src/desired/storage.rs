@@ -139,6 +139,7 @@ fn class(stack: &Stack, tier: &Tier) -> Option<(ObjectKey, DesiredObject)> {
     if address.name() != tier.name {
         manifest["metadata"]["annotations"] = json!({ ANNOTATION_CURRENT_ADDRESS: address });
     }
+    tier.patch.merge_into(&mut manifest);
     let summary = format!("tier `{}`: {what}, {}", address.name(), policy(tier.reclaim));
     Some((key, DesiredObject::new(manifest, summary)))
 }

@@ -39,7 +39,7 @@ use crate::planner::steps::storage::{
     helper_job, label_claims, prepare_volume, reclaim_policy, recycle_volume,
 };
 use crate::planner::steps::teardown::delete_objects;
-use crate::planner::steps::{pool, stuck_runs};
+use crate::planner::steps::{patch_objects, pool, stuck_runs};
 
 /// Plans the parts of an apply. Their dependencies, not their order here, decide when steps run.
 fn apply(input: &PlanInput<'_>, plan: &mut PlanDraft) {
@@ -94,6 +94,9 @@ fn apply(input: &PlanInput<'_>, plan: &mut PlanDraft) {
     for (claim, patch) in reclaim_policy::steps(input, plan) {
         plan.steps.order_after([delete_id(claim)], [patch]);
     }
+
+    // The PVCs and Secrets that remain get their patches.
+    patch_objects::steps(input, plan);
 
     // Regions move last, except that a member is emptied before it is removed.
     for (cluster, evacuation) in clusters.iter().zip(evacuations) {

@@ -81,6 +81,7 @@ pub fn intent(input: &PlanInput<'_>, plan: &Plan, parts: &ObjectOwners) -> Inven
             | Action::ForceDeletePod { .. }
             | Action::Relabel { .. }
             | Action::TakeOver { .. }
+            | Action::Patch { .. }
             | Action::Execute { .. }
             | Action::ResumeJob { .. }
             | Action::DeleteCompletedJob { .. }

@@ -16,3 +16,4 @@ pub mod replace;
 pub mod ownership;
 pub mod pool;
 pub mod maintenance;
+pub mod patch_objects;

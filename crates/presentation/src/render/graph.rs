@@ -40,6 +40,7 @@ fn colour(step: &Step) -> &'static str {
         | Action::Reserve { .. }
         | Action::Relabel { .. }
         | Action::TakeOver { .. }
+        | Action::Patch { .. }
         | Action::Execute { .. }
         | Action::Backup(_)
         | Action::Expand { .. }

@@ -12,8 +12,8 @@ use tsinfra_model::k8s::fields::path::variable_of;
 use tsinfra_model::k8s::fields::walk::walk;
 use tsinfra_model::plan::redact::REDACTED;
 use tsinfra_model::stack::{
-    BackupSpec, Cluster, ExposeKind, PodIdentity, Pool, PrepareMode, Reclaim, Recycle, Repair,
-    RunAsUser, Stack, Storage, Target, Tier, TierKind, Toleration, VolumeBindingMode,
+    BackupSpec, Cluster, ExposeKind, ObjectPatch, PodIdentity, Pool, PrepareMode, Reclaim, Recycle,
+    Repair, RunAsUser, Stack, Storage, Target, Tier, TierKind, Toleration, VolumeBindingMode,
 };
 use tsinfra_planning::desired::services::network_policy;
 use tsinfra_planning::desired::{members, pod};
@@ -33,6 +33,7 @@ pub fn text(stack: &Stack) -> String {
         let address = stack.tier_address(&tier.name);
         page.line(0, &format!("Storage tier `{}`: {}", address.name(), storage(stack, tier)));
         write_tier(tier, &mut page);
+        page.patch(1, "StorageClass", &tier.patch);
     }
     for cluster in stack.clusters.values() {
         page.blank_line();
@@ -54,6 +55,17 @@ impl TextBuffer {
 
     fn blank_line(&mut self) {
         self.0.push('\n');
+    }
+
+    /// Writes a line for each field of the patch of `object`.
+    fn patch(&mut self, depth: usize, object: &str, patch: &ObjectPatch) {
+        if patch.is_empty() {
+            return;
+        }
+        walk(patch.as_json(), None, &mut |field| {
+            let path = field.name.trim_start_matches('.');
+            self.line(depth, &format!("{object} patch {path} = {}", field.value));
+        });
     }
 
     /// Writes a line of key-value pairs, unless there are none.
@@ -195,6 +207,10 @@ fn write_cluster(stack: &Stack, cluster: &Cluster, page: &mut TextBuffer) {
         page.line(1, &describe_pool(stack, cluster, pool, &workload));
         write_pool(pool, page);
         write_patch(pool, workload.container, page);
+        for (content, storage) in pool.storage() {
+            page.patch(2, &format!("{} PVC", content.as_str()), &storage.patch);
+        }
+        page.patch(2, "headless Service", &pool.service_patch);
     }
     let group = driver(cluster.engine).info().terms.group;
     for (name, database) in &cluster.databases {
@@ -226,9 +242,11 @@ fn write_cluster(stack: &Stack, cluster: &Cluster, page: &mut TextBuffer) {
         page.line(1, &format!("client protocols: {}", words.join(", ")));
     }
     page.pairs(1, "client Service annotations:", &cluster.expose.annotations);
+    page.patch(1, "client Service", &cluster.expose.patch);
     if let Some(secret) = &cluster.credentials {
         let generated = if cluster.generates_password { ", generated if missing" } else { "" };
         page.line(1, &format!("credentials: Secret `{secret}`{generated}"));
+        page.patch(2, "Secret", &cluster.secret_patches.credentials);
     }
     for (name, user) in &cluster.users {
         let generated = if user.generates_password { ", generated if missing" } else { "" };
@@ -237,6 +255,9 @@ fn write_cluster(stack: &Stack, cluster: &Cluster, page: &mut TextBuffer) {
             .map(|(database, access)| format!("; {} `{database}`", access.as_str()))
             .collect();
         page.line(1, &format!("user `{name}`: Secret `{}`{generated}{access}", user.secret));
+        if let Some(patch) = cluster.secret_patches.users.get(name) {
+            page.patch(2, "Secret", patch);
+        }
     }
     if let Some(metrics) = &cluster.metrics {
         page.line(1, &format!("metrics discovery: {}", metrics.discovery.as_str()));
@@ -253,6 +274,7 @@ fn write_cluster(stack: &Stack, cluster: &Cluster, page: &mut TextBuffer) {
     } else if cluster.tls.is_some() {
         let names = cluster.tls_names().into_iter().map(|name| format!(", also for {name}"));
         page.line(1, &format!("TLS certificate: generated{}", names.collect::<String>()));
+        page.patch(2, "Secret", &cluster.secret_patches.certificates);
     }
     if cluster.is_insecure {
         page.line(1, "insecure mode (no TLS certificates)");
@@ -275,12 +297,15 @@ fn write_cluster(stack: &Stack, cluster: &Cluster, page: &mut TextBuffer) {
     if let Some(url) = &cluster.url {
         page.line(1, &format!("tsinfra connects to {url}"));
     }
+    if !cluster.start_flags.is_empty() {
+        page.line(1, &format!("start flags: {}", cluster.start_flags.join(" ")));
+    }
     settings(&cluster.settings, &cluster.secret_settings).for_each(|line| page.line(1, &line));
 }
 
 fn describe_pool(stack: &Stack, cluster: &Cluster, pool: &Pool, workload: &Workload) -> String {
     let volumes = pool.storage().map(|(content, storage)| {
-        let Storage { tier, size, max_size } = storage;
+        let Storage { tier, size, max_size, .. } = storage;
         let size = max_size.map_or_else(|| size.to_string(), |max| format!("{size} (up to {max})"));
         let current_address = stack.tier_address(tier);
         let tier = current_address.name();

@@ -14,6 +14,9 @@ view! {
         class_name: Option<&'a str> = "/spec/storageClassName",
         access_modes: ListItems<'a, &'a Value> = "/spec/accessModes",
         request: Option<&'a str> = REQUEST,
+        attributes_class: Option<&'a str> = "/spec/volumeAttributesClassName",
+        /// Returns `Pending`, `InProgress` or `Infeasible` until the volume has the requested class.
+        modification_status: Option<&'a str> = "/status/modifyVolumeStatus/status",
         capacity: Option<&'a str> = "/status/capacity/storage",
     }
     diagnosed {
@@ -28,6 +31,7 @@ view! {
     VolumeView {
         class_name: Option<&'a str> = "/spec/storageClassName",
         capacity: Option<&'a str> = "/spec/capacity/storage",
+        attributes_class: Option<&'a str> = "/spec/volumeAttributesClassName",
         reclaim_policy: Option<&'a str> = "/spec/persistentVolumeReclaimPolicy",
         claim_ref: Option<&'a Value> = "/spec/claimRef",
         claim_namespace: Option<&'a str> = "/spec/claimRef/namespace",

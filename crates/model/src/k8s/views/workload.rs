@@ -26,8 +26,12 @@ view! {
 
 /// Returns the storage request of each PVC template of a StatefulSet, for modification.
 pub fn claim_requests_mut(set: &mut Value) -> impl Iterator<Item = Option<&mut Value>> {
+    claim_templates_mut(set).map(|template| template.pointer_mut(REQUEST))
+}
+
+pub fn claim_templates_mut(set: &mut Value) -> impl Iterator<Item = &mut Value> {
     let templates = set.pointer_mut("/spec/volumeClaimTemplates").and_then(Value::as_array_mut);
-    templates.into_iter().flatten().map(|template| template.pointer_mut(REQUEST))
+    templates.into_iter().flatten()
 }
 
 /// Copies a StatefulSet's pod management policy or a StorageClass's reclaim policy, if both objects

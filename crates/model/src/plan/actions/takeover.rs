@@ -1,5 +1,5 @@
-//! The merge patches that take an object over from another tool. Callers send the patch with the
-//! `resourceVersion` that they checked.
+//! The merge patches that a plan contains: those that take an object over from another tool, and
+//! those from a stack's `patch`. Callers send the patch with the `resourceVersion` that they checked.
 
 use serde_json::Value;
 

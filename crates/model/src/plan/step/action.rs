@@ -119,6 +119,13 @@ pub enum Action {
         uid: String,
         patch: Value,
     },
+    /// Write the fields of a stack's `patch` to a PVC or a Secret, by a merge patch with UID and
+    /// resource version preconditions.
+    Patch {
+        object: ObjectKey,
+        uid: String,
+        patch: Value,
+    },
     /// Send a statement about a member to its database. The statement is never sent twice; its
     /// result is read from the database's topology.
     #[serde(rename = "say")]
@@ -254,6 +261,7 @@ impl Action {
             | Self::Delete { object, .. }
             | Self::Relabel { object, .. }
             | Self::TakeOver { object, .. }
+            | Self::Patch { object, .. }
             | Self::Execute { member: object, .. }
             | Self::Orphan { object, .. }
             | Self::Scale { object, .. }
@@ -287,6 +295,7 @@ impl Action {
             | Self::Update { object, .. }
             | Self::Relabel { object, .. }
             | Self::TakeOver { object, .. }
+            | Self::Patch { object, .. }
             | Self::Orphan { object, .. }
             | Self::Scale { object, .. }
             | Self::SetReclaim { volume: object, .. }

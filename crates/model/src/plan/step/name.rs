@@ -83,6 +83,7 @@ pub enum StepName<'a> {
     Shrink(&'a ObjectKey, u32),
     Orphan(&'a ObjectKey),
     Expand(&'a ObjectKey),
+    Patch(&'a ObjectKey),
     /// Retains the volume of a PVC that will be deleted.
     Hold(&'a ObjectKey),
     /// Sets the reclaim policy of a PVC's volume.
@@ -164,6 +165,7 @@ impl From<StepName<'_>> for StepId {
             StepName::Shrink(set, members) => format!("shrink/{set}/{members}"),
             StepName::Orphan(set) => object_id("orphan", set),
             StepName::Expand(claim) => object_id("expand", claim),
+            StepName::Patch(object) => object_id("patch", object),
             StepName::Hold(claim) => object_id("hold", claim),
             StepName::Reserve(claim) => object_id("reserve", claim),
             StepName::Pin(claim) => object_id("pin", claim),

@@ -1,8 +1,8 @@
 //! The Secrets with generated passwords.
 //!
 //! The manifest has no data: the password is generated when the manifest is written, so no plan
-//! contains it. The Secret is desired only while it does not exist. tsinfra therefore never updates
-//! it, and users can rotate the password in it.
+//! contains it. The Secret is desired only while it does not exist. tsinfra therefore never writes
+//! its data again, and users can rotate the password in it.
 
 use std::collections::BTreeMap;
 
@@ -12,8 +12,9 @@ use serde_json::{Value, json};
 use tsinfra_model::k8s::object::{
     ANNOTATION_ENDPOINT, ANNOTATION_PASSWORD_FOR, Kind, ObjectKey, annotation,
 };
+use tsinfra_model::k8s::patch::PatchedFields;
 use tsinfra_model::observed::Observed;
-use tsinfra_model::stack::{Cluster, Stack};
+use tsinfra_model::stack::{Cluster, ObjectPatch, Stack};
 
 use crate::desired::labels;
 use crate::desired::object::{DesiredObject, manifest_of};
@@ -48,7 +49,8 @@ pub fn objects(
         let mut annotations = BTreeMap::from([(ANNOTATION_PASSWORD_FOR, user.to_owned())]);
         annotations.extend(endpoint.map(|endpoint| (ANNOTATION_ENDPOINT, endpoint)));
         let fields = json!({ "type": "Opaque", "metadata": { "annotations": annotations } });
-        let manifest = manifest_of(&key, labels::for_cluster(stack, cluster), fields);
+        let mut manifest = manifest_of(&key, labels::for_cluster(stack, cluster), fields);
+        patched_fields(cluster, &key).write_to(&mut manifest);
         objects
             .insert(key, DesiredObject::new(manifest, format!("a random password for `{user}`")));
     };
@@ -58,6 +60,18 @@ pub fn objects(
         add(user_key(stack, user), name, Some(endpoint(stack, cluster)));
     }
     objects
+}
+
+/// Returns the fields that the stack's `patch` sets on one of a cluster's [`keys`].
+pub fn patched_fields(cluster: &Cluster, secret: &ObjectKey) -> PatchedFields {
+    let patches = &cluster.secret_patches;
+    if cluster.credentials.as_ref() == Some(&secret.name) {
+        return patches.credentials.fields();
+    }
+
+    let user = cluster.users.iter().find(|(_, user)| user.secret == secret.name);
+    let patch = user.and_then(|(name, _)| patches.users.get(name));
+    patch.map(ObjectPatch::fields).unwrap_or_default()
 }
 
 /// Returns the host of the client Service, with its first port.

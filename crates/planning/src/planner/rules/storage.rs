@@ -3,6 +3,7 @@
 pub mod lost_claims;
 pub mod released_volumes;
 pub mod terminating_claims;
+pub mod attributes_class;
 pub mod claim_expansion;
 pub mod tiers;
 pub mod static_volumes;

@@ -67,6 +67,7 @@ pub(crate) fn describe_action(action: &Action) -> String {
         Action::SetReclaim { volume, policy, .. } => format!("set {volume} to {policy}"),
         Action::Relabel { object, .. } => format!("relabel {object}"),
         Action::TakeOver { object, .. } => format!("take over {object}"),
+        Action::Patch { object, .. } => format!("patch {object}"),
         Action::Purge { volume, .. } => format!("delete {volume}"),
         Action::Execute { statement, .. } => format!("send {}", statement.redacted()),
         Action::ResumeJob { job, .. } => format!("start {job}"),

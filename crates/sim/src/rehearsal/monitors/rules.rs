@@ -208,6 +208,7 @@ impl SafetyMonitor {
             Action::Scale { to, .. } => self.check_scale(cluster, actor, object, u64::from(*to)),
             Action::Execute { database, .. } => self.before_statement(cluster, database),
             Action::Expand { .. }
+            | Action::Patch { .. }
             | Action::Hold { .. }
             | Action::SetReclaim { .. }
             | Action::Pin { .. }

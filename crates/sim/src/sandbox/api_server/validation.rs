@@ -226,7 +226,10 @@ fn invalid_volume_change(old: &Value, new: &Value) -> Option<String> {
 }
 
 fn invalid_claim_change(old: &Value, new: &Value) -> Option<String> {
-    if spec_without(old, &["resources"]) != spec_without(new, &["resources"]) {
+    let is_bound = text(old, "/status/phase") == "Bound";
+    let mutable: &[&str] =
+        if is_bound { &["resources", "volumeAttributesClassName"] } else { &["resources"] };
+    if spec_without(old, mutable) != spec_without(new, mutable) {
         return Some(
             "spec: Forbidden: spec is immutable after creation except resources.requests and \
              volumeAttributesClassName for bound claims"

@@ -28,8 +28,8 @@ use crate::planner::facts::objects::differences::any_restarts_members;
 use crate::planner::facts::objects::nodes::{
     PodNodeState, has_node_local_volumes, is_lost_with_node, node_state,
 };
+use crate::planner::facts::objects::recreation;
 use crate::planner::facts::objects::{nodes, ownership};
-use crate::planner::facts::storage::expansion::{SizeChange, size_change};
 use crate::planner::findings::{Changes, Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
 use crate::planner::rules::membership::forced_removals::FIX_RESCHEDULE;
@@ -187,9 +187,10 @@ pub fn refuse_concurrent_changes(
             return false;
         }
         changes.get(&pool.stateful_set).is_some_and(|change| {
-            // The successor needs its own pool's new size, so the replacement applies that first.
+            // The successor needs its own pool's new size and PVC patch, so the replacement applies
+            // those first.
             let is_needed = pool.stateful_set == lost.pool.stateful_set
-                && size_change(&pool.stateful_set, &change.fields) == SizeChange::Increase;
+                && recreation::changes_new_claims(&pool.stateful_set, &change.fields);
             change.operation == ChangeOperation::Replace && !is_needed
                 || any_restarts_members(input, &pool.stateful_set, &change.fields)
         })

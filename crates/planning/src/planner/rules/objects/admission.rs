@@ -112,16 +112,20 @@ pub fn pools_with_new_pods<'a>(
     pools.collect()
 }
 
-/// The pods to dry-run. Empty if the namespace does not exist yet, because its policies are
-/// unknown.
+/// False if the namespace does not exist yet, because its policies are unknown.
+pub(super) fn can_dry_run(stack: &Stack, observed: &Observed) -> bool {
+    let namespace =
+        observed.objects.get(&ObjectKey::cluster_scoped(Kind::Namespace, &stack.namespace));
+    namespace.is_some_and(|namespace| !namespace.is_terminating())
+}
+
+/// The pods to dry-run.
 pub fn dry_run_requests(
     stack: &Stack,
     desired: &Desired,
     observed: &Observed,
 ) -> Vec<DryRunRequest> {
-    let namespace =
-        observed.objects.get(&ObjectKey::cluster_scoped(Kind::Namespace, &stack.namespace));
-    if namespace.is_none_or(LiveObject::is_terminating) {
+    if !can_dry_run(stack, observed) {
         return Vec::new();
     }
     pools_with_new_pods(stack, desired, observed)
@@ -149,7 +153,7 @@ pub fn check(input: &PlanInput<'_>) -> Findings {
 }
 
 /// Whether the plan deletes or replaces pods of other pools, which may free quota.
-fn may_free_quota(input: &PlanInput<'_>, set: &ObjectKey) -> bool {
+pub(super) fn may_free_quota(input: &PlanInput<'_>, set: &ObjectKey) -> bool {
     let pools = pools_with_new_pods(input.stack, input.desired, input.observed);
     let restarts = pools.iter().any(|pool| pool.replace && pool.live.is_some() && pool.set != set);
     let shrinks = input.model.roster_pools().any(|pool| {
@@ -165,7 +169,7 @@ fn may_free_quota(input: &PlanInput<'_>, set: &ObjectKey) -> bool {
 /// The start of the API server's quota error. The quota's name follows, then the requested, used
 /// and limited amounts by resource (`pkg/admission/plugin/resourcequota/controller.go` in
 /// k8s.io/apiserver 0.36.3).
-const EXCEEDED: &str = "exceeded quota: ";
+pub(super) const EXCEEDED: &str = "exceeded quota: ";
 
 /// True if `why` is a quota error that disappears when `members` new pods replace the `present`
 /// pods one at a time. Also true if the error's amounts cannot be parsed, because a restart

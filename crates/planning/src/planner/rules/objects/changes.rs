@@ -292,8 +292,7 @@ fn defer_during_replacement(
     fields: &[FieldChange],
 ) -> bool {
     let is_disruptive = any_restarts_members(input, key, fields)
-        || recreation::is_required(key, fields)
-            && expansion::size_change(key, fields) == SizeChange::Unchanged;
+        || recreation::is_required(key, fields) && !recreation::changes_new_claims(key, fields);
     let changes_replicas = fields.iter().any(|field| field.path == ".spec.replicas");
     let cluster = input.desired.pool_of(key).map(|(name, ..)| name);
     let (true, false, Some(cluster)) = (is_disruptive, changes_replicas, cluster) else {

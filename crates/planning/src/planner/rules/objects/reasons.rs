@@ -7,8 +7,8 @@ use serde_json::Value;
 use tsinfra_model::k8s::kinds::KindPhase;
 use tsinfra_model::k8s::object::{
     ANNOTATION_CURRENT_ADDRESS, ANNOTATION_NAMES, ANNOTATION_POD_PATCH, ANNOTATION_RENEWED,
-    ANNOTATION_SPREAD, Kind, LABEL_CLUSTER, LABEL_POOL, LABEL_ZONE, ObjectKey,
-    tier_address_annotation,
+    ANNOTATION_SPREAD, ANNOTATION_START_FLAGS, Kind, LABEL_CLUSTER, LABEL_POOL, LABEL_ZONE,
+    ObjectKey, tier_address_annotation,
 };
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::observed::certificates::served::ANNOTATION_EXTRA_NAMES;
@@ -18,6 +18,7 @@ use tsinfra_model::stack::Stack;
 use tsinfra_model::wording::count;
 
 use crate::desired::certificates::extra_names;
+use crate::planner::facts::storage::claim_patches;
 use crate::planner::facts::storage::expansion::is_size_field;
 
 const CONTAINER: &str = ".containers[name=";
@@ -26,11 +27,12 @@ const VARIABLE: &str = ".env[name=";
 /// Maps fragments of StatefulSet field paths to the phrases that describe a change in a plan. Only
 /// lowercase environment variables count as settings, because tsinfra derives the uppercase ones
 /// from the pool's resources.
-const TOPICS: [(&str, &str); 22] = [
+const TOPICS: [(&str, &str); 23] = [
     (".seccompProfile", "a different seccomp profile"),
     (".env[name=TZ]", "a different time zone"),
     (ANNOTATION_POD_PATCH, "a different `pod.patch`"),
     (ANNOTATION_SPREAD, "a different `spread`"),
+    (ANNOTATION_START_FLAGS, "different `start_flags`"),
     (".template.metadata.labels[\"tsinfra.dev/serves-clients\"]", "a different role"),
     (".template.metadata.labels[\"tsinfra.dev/quorum-domain\"]", "a different role"),
     (".spec.resources.requests.storage", "a different storage size"),
@@ -167,7 +169,14 @@ fn field_reason(
         Kind::StorageClass => {
             let mut tiers = stack.storage.values();
             let tier = tiers.find(|tier| stack.storage_class(tier) == key.name)?;
-            Some(format!("the stack changes the options of tier `{}`", tier.name))
+            Some(if field.path == ".mountOptions" {
+                format!(
+                    "the stack changes the mount options of new volumes of tier `{}`",
+                    tier.name
+                )
+            } else {
+                format!("the stack changes the options of tier `{}`", tier.name)
+            })
         }
         _ => None,
     }
@@ -238,6 +247,9 @@ fn pool_reason(pool: &str, field: &FieldChange) -> Option<String> {
     if path.contains(POOL_VARIABLE) {
         let reason = "members report their pool to the database only while a database sets `pools`";
         return Some(reason.to_owned());
+    }
+    if claim_patches::is_template_field(path) {
+        return Some(format!("the stack changes the PVC patch of pool `{pool}`"));
     }
     if path == ".spec.replicas" {
         let number = |value: &Option<Value>| value.as_ref().and_then(Value::as_u64).unwrap_or(0);

@@ -1,5 +1,5 @@
-//! Re-creates a StatefulSet without restarting its pods, to change the storage size, the
-//! `podManagementPolicy` or the update strategy.
+//! Re-creates a StatefulSet without restarting its pods, to change the storage size, the PVCs'
+//! patch, the `podManagementPolicy` or the update strategy.
 //!
 //! These cannot be updated in place (KEP-4650, mutable claim templates, is not merged). The plan
 //! orphans the pods and creates a new StatefulSet, which adopts them. On a real control plane
@@ -26,6 +26,7 @@ use crate::model::pool::PoolModel;
 use crate::planner::draft::{PlanDraft, create_id};
 use crate::planner::facts::databases::effects;
 use crate::planner::facts::objects::recreation::POD_MANAGEMENT_POLICY_FIELD;
+use crate::planner::facts::storage::claim_patches;
 use crate::planner::facts::storage::expansion::{self, SizeChange};
 use crate::planner::input::PlanInput;
 use crate::planner::steps::stateful_set::Completion;
@@ -39,6 +40,12 @@ const NEW_SIZE: RecreateTexts = RecreateTexts {
     delete_reason: "the storage size in a StatefulSet is immutable",
     title_suffix: "with the new storage size",
     create_reason: "future members must get the new storage size",
+};
+
+const NEW_PATCH: RecreateTexts = RecreateTexts {
+    delete_reason: "the PVC templates of a StatefulSet are immutable",
+    title_suffix: "with the new PVC patch",
+    create_reason: "the PVCs of future members must get the patch",
 };
 
 const PARALLEL_STARTUP: RecreateTexts = RecreateTexts {
@@ -79,6 +86,7 @@ pub fn steps(
     let is_ordered = change.fields.iter().any(|field| field.path == POD_MANAGEMENT_POLICY_FIELD);
     let texts = match expansion::size_change(key, &change.fields) {
         SizeChange::Increase => NEW_SIZE,
+        _ if claim_patches::changes_templates(key, &change.fields) => NEW_PATCH,
         _ if is_ordered => PARALLEL_STARTUP,
         _ => MANAGED_RESTARTS,
     };

@@ -12,6 +12,7 @@ use tsinfra_model::plan::effect::Effect;
 use tsinfra_model::plan::step::{Action, Expect, Step, StepId, StepName};
 use tsinfra_model::plan::{Change, ChangeOperation, DEFAULT_CREATE_REASON, FieldChange};
 
+use crate::desired::member_claim;
 use crate::model::cluster::ClusterModel;
 use crate::planner::draft::{PlanDraft, after_namespace, create_id};
 use crate::planner::facts::storage::stranded::{self, StrandedVolume};
@@ -100,25 +101,15 @@ fn claim_manifest(input: &PlanInput<'_>, volume: &StrandedVolume<'_>) -> Option<
     let (names, claim) = (&input.stack.names, &volume.claim);
     let set = &input.desired.objects.get(&names.set_of_claim(claim)?)?.manifest;
     let template = names.template_of_claim(set, claim)?;
-    let mut labels = template["metadata"]["labels"].as_object()?.clone();
-    labels.extend(set["spec"]["selector"]["matchLabels"].as_object()?.clone());
-    let mut spec = template["spec"].clone();
+    let mut manifest = member_claim::from_template(set, template, claim);
+    manifest["metadata"]["annotations"][ANNOTATION_REBOUND] = json!(volume.key.name);
+    let spec = &mut manifest["spec"];
     spec["volumeName"] = json!(volume.key.name);
     // A PVC does not bind to a smaller volume. The next plan expands the volume.
     let sizes = [ClaimView(template).request(), volume.live.as_volume().capacity()];
     spec["resources"]["requests"]["storage"] =
         json!(sizes.into_iter().flatten().min_by_key(|size| bytes(size)));
-    Some(json!({
-        "apiVersion": claim.kind.api_version(),
-        "kind": claim.kind.as_str(),
-        "metadata": {
-            "name": claim.name,
-            "namespace": claim.namespace,
-            "labels": labels,
-            "annotations": { ANNOTATION_REBOUND: volume.key.name },
-        },
-        "spec": spec,
-    }))
+    Some(manifest)
 }
 
 fn create(

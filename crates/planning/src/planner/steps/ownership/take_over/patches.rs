@@ -23,7 +23,7 @@ use crate::planner::input::PlanInput;
 use crate::planner::timeouts::API_TIMEOUT_SECONDS;
 
 /// A merge patch, with the title and reason of its step.
-struct ObjectPatch {
+struct TakeoverPatch {
     body: Value,
     title: String,
     because: &'static str,
@@ -41,7 +41,7 @@ impl Takeover<'_, '_> {
                 .any(|owner| matches!(owner, PreviousOwner::Operator { .. }))
         };
         for (key, live) in objects.iter().filter(|(_, live)| is_owned(live)) {
-            let patch = ObjectPatch {
+            let patch = TakeoverPatch {
                 body: json!({ "metadata": { "ownerReferences": null } }),
                 title: format!("remove the owner references of {key}"),
                 because: "deleting the operator's resource would delete the object",
@@ -58,7 +58,7 @@ impl Takeover<'_, '_> {
         let previous: BTreeSet<PreviousOwner> =
             objects.iter().flat_map(|(_, live)| PreviousOwner::of(live)).collect();
         for (key, live) in previous.iter().flat_map(|owner| owner.records(observed)) {
-            let patch = ObjectPatch {
+            let patch = TakeoverPatch {
                 body: owners::hide_record(),
                 title: format!("hide {key} from Helm, and keep its content"),
                 because: "`helm uninstall` would delete the database",
@@ -81,7 +81,7 @@ impl Takeover<'_, '_> {
                 StepName::Relabel(key).into(),
                 key,
                 live,
-                ObjectPatch { body: patch, title: format!("take over {key}"), because },
+                TakeoverPatch { body: patch, title: format!("take over {key}"), because },
                 &disarmed,
             ) {
                 after.insert(id);
@@ -146,7 +146,7 @@ impl Takeover<'_, '_> {
                 StepName::Relabel(key).into(),
                 key,
                 pod,
-                ObjectPatch {
+                TakeoverPatch {
                     body: patch,
                     title: format!("label {key}"),
                     because: "tsinfra finds members by their labels",
@@ -163,10 +163,10 @@ impl Takeover<'_, '_> {
         id: StepId,
         key: &ObjectKey,
         live: &LiveObject,
-        patch: ObjectPatch,
+        patch: TakeoverPatch,
         after: &BTreeSet<StepId>,
     ) -> Option<StepId> {
-        let ObjectPatch { body: patch, title, because } = patch;
+        let TakeoverPatch { body: patch, title, because } = patch;
         changes(&patch, &live.value).then(|| {
             let action =
                 Action::TakeOver { object: key.clone(), uid: live.uid().to_owned(), patch };

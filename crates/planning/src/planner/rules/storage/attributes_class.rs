@@ -1,0 +1,88 @@
+//! Reports the PVCs whose volumes do not have the VolumeAttributesClass that the stack requests.
+
+use tsinfra_model::k8s::patch::PatchedField;
+use tsinfra_model::plan::rule::Rule;
+
+use crate::model::pool::PoolModel;
+use crate::planner::facts::storage::claim_patches::{
+    self, ClaimPatch, KeptClass, MismatchedVolume,
+};
+use crate::planner::findings::Findings;
+use crate::planner::input::PlanInput;
+
+/// Refuses to create a PVC that would get a new, empty volume in place of its reserved one.
+pub fn check_reserved(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
+    let Some(MismatchedVolume { key, attributes_class }) =
+        claim_patches::mismatched_volume(input, pool)
+    else {
+        return Findings::default();
+    };
+
+    let edit = match attributes_class {
+        Some(class) => format!("set `spec.volumeAttributesClassName` to `{class}` in"),
+        None => "remove `spec.volumeAttributesClassName` from".to_owned(),
+    };
+    Findings::blocked(
+        &pool.address,
+        Rule::KeptClaims,
+        format!(
+            "with a different VolumeAttributesClass, a member would not bind {key}, which holds its data"
+        ),
+        format!(
+            "{edit} the pool's `storage.patch`, and apply. Change the class after the member runs"
+        ),
+    )
+}
+
+pub fn report(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
+    let mut found = Findings::default();
+    let mut keeps_removed_class = false;
+    let mut requests_class = false;
+
+    for ClaimPatch { key, live, edits, kept_class } in claim_patches::claims(input, pool) {
+        let claim = live.as_claim();
+        match kept_class {
+            Some(KeptClass::Removed) => keeps_removed_class = true,
+            Some(KeptClass::Unbound) => found.note_for(
+                [key],
+                format!(
+                    "{key} is not bound, so its `volumeAttributesClassName` cannot change yet. \
+                     Apply again after the PVC is bound."
+                ),
+            ),
+            None if edits.iter().any(|edit| edit.field == PatchedField::AttributesClass) => {
+                requests_class = true;
+            }
+            None => {
+                if let Some((class, status)) =
+                    claim.attributes_class().zip(claim.modification_status())
+                {
+                    found.warn_for(
+                        [key],
+                        format!(
+                            "The volume of {key} does not have VolumeAttributesClass `{class}`: \
+                             the modification is {status}. The PVC's events show the cause."
+                        ),
+                    );
+                }
+            }
+        }
+    }
+
+    let (address, set) = (&pool.address, &pool.stateful_set);
+    if requests_class {
+        let text = format!(
+            "The CSI driver modifies the volumes of {address} in the background, and the apply \
+             does not wait for it. Later plans report a modification that has not finished."
+        );
+        found.note_for([set], text);
+    }
+    if keeps_removed_class {
+        let text = format!(
+            "The existing PVCs of {address} keep their `volumeAttributesClassName`, because \
+             Kubernetes cannot remove a class from a volume. To change them, set a different class."
+        );
+        found.note_for([set], text);
+    }
+    found
+}
