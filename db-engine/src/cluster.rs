@@ -234,6 +234,22 @@ impl VolumeContent {
         }
     }
 
+    /// Returns all volumes that can hold the database's data files.
+    pub fn data() -> impl Iterator<Item = Self> {
+        Self::ALL.into_iter().filter(|content| content.is_data())
+    }
+
+    /// True for a volume with the database's data files.
+    pub fn is_data(self) -> bool {
+        self == Self::Data
+    }
+
+    /// The key of the table in a pool's `storage` that declares the volume. `None` if `storage`
+    /// itself declares it.
+    pub fn table_key(self) -> Option<&'static str> {
+        (!self.is_data()).then(|| self.as_str())
+    }
+
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|content| content.as_str() == name)
     }

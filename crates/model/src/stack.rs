@@ -456,6 +456,16 @@ impl Pool {
         std::iter::once((VolumeContent::Data, &self.data)).chain(separate_volumes)
     }
 
+    /// Returns the volumes of [`Self::storage`] that hold the database's data files.
+    pub fn data_volumes(&self) -> impl Iterator<Item = VolumeContent> {
+        self.storage().map(|(content, _)| content).filter(|content| content.is_data())
+    }
+
+    /// Returns the declared size of all data volumes of one member.
+    pub fn data_bytes(&self) -> u64 {
+        self.data.size.bytes().saturating_mul(self.data_volumes().count() as u64)
+    }
+
     pub fn storage_mut(&mut self) -> impl Iterator<Item = &mut Storage> {
         std::iter::once(&mut self.data).chain(self.separate_volumes.values_mut())
     }

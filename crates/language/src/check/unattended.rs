@@ -1,7 +1,6 @@
 //! Checks that `[unattended]` allows the work that other tables request, so that no schedule is
 //! silently ignored.
 
-use db_engine::cluster::VolumeContent;
 use tsinfra_model::inventory::compression;
 use tsinfra_model::stack::unattended::Repair;
 use tsinfra_model::stack::{Stack, Storage, TierKind};
@@ -55,7 +54,7 @@ pub(super) fn check(stack: &Stack, findings: &ErrorLog) {
                 pool.storage().filter(|(_, storage)| storage.max_size.is_some())
             {
                 let mut path = vec!["cluster", &cluster.name, "pool", &pool.name, "storage"];
-                path.extend((content != VolumeContent::Data).then(|| content.as_str()));
+                path.extend(content.table_key());
                 path.push("max_size");
                 require(stack, Repair::ExpandVolumes, &path, findings);
                 check_max_size(stack, storage, &path, findings);

@@ -67,7 +67,7 @@ impl<'a> TierUse<'a> {
 
     pub(super) fn volume_path(&self) -> Vec<&'a str> {
         let mut path = self.pool_key_path("storage");
-        path.extend((self.content != VolumeContent::Data).then(|| self.content.as_str()));
+        path.extend(self.content.table_key());
         path
     }
 

@@ -216,7 +216,7 @@ impl PoolVolumes<'_> {
     /// Describes the settings that spread the data over more volumes.
     fn more_members(&self) -> Option<String> {
         let pool = self.pool;
-        if self.content != VolumeContent::Data || !pool.role.stores_data() {
+        if !self.content.is_data() || !pool.role.stores_data() {
             return None;
         }
         let migrates = pool.declared.scale_out == ScaleOut::Migrate

@@ -1,4 +1,4 @@
-//! The size of a member's data volume, and how much of it replicas may fill.
+//! The size of a member's data volumes, and how much of them replicas may fill.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,6 +17,7 @@ use super::pool::PoolModel;
 /// is for the write-ahead log and for other files that are not replicas.
 pub const FILL_PERCENT: u64 = 80;
 
+/// All data volumes of a member together. The database spreads its files over them.
 #[derive(Clone, Copy, Debug)]
 pub struct DataVolume {
     /// The size once the stack is applied.
@@ -38,12 +39,19 @@ impl DataVolume {
         let max_size = storage.max_size.map_or(0, |size| size.bytes());
         let reserve = pool.disk_reserve(VolumeContent::Data);
 
-        let volume = |member: &MemberModel<'_>| {
-            let bytes = bound_bytes(member).unwrap_or(unbound).max(storage.size.bytes());
-            let is_size_known = has_one_size || bound_bytes(member).is_some();
-            Self { bytes, is_size_known, max_bytes: bytes.max(max_size), reserve }
-        };
-        pool.members.iter().map(volume).collect()
+        let mut all = Vec::new();
+        for member in &pool.members {
+            let mut total = Self { bytes: 0, is_size_known: true, max_bytes: 0, reserve };
+            for content in pool.declared.data_volumes() {
+                let bound = member.claim(content).and_then(|(_, claim)| bound_bytes(claim));
+                let bytes = bound.unwrap_or(unbound).max(storage.size.bytes());
+                total.bytes = total.bytes.saturating_add(bytes);
+                total.max_bytes = total.max_bytes.saturating_add(bytes.max(max_size));
+                total.is_size_known &= has_one_size || bound.is_some();
+            }
+            all.push(total);
+        }
+        all
     }
 
     /// The member's relative share of the data: its usable space in MiB. A volume that grows
@@ -64,17 +72,24 @@ pub fn pvc_bytes(claim: &LiveObject) -> u64 {
     size.or_else(|| claim.as_claim().request()).map_or(0, bytes)
 }
 
-fn bound_bytes(member: &MemberModel<'_>) -> Option<u64> {
-    member.claim(VolumeContent::Data)?.1.as_claim().capacity().map(bytes)
+/// Returns the sum of [`pvc_bytes`] over a member's data PVCs, or `None` if it has none.
+pub fn member_bytes(member: &MemberModel<'_>) -> Option<u64> {
+    member.data_claims().map(|(_, claim)| pvc_bytes(claim)).reduce(u64::saturating_add)
+}
+
+fn bound_bytes(claim: &LiveObject) -> Option<u64> {
+    claim.as_claim().capacity().map(bytes)
+}
+
+fn data_claims<'a>(pool: &PoolModel<'a>) -> impl Iterator<Item = &'a LiveObject> {
+    pool.members.iter().flat_map(MemberModel::data_claims).map(|(_, claim)| claim)
 }
 
 /// A volume can be larger than its PVC requests, because some drivers round up.
 fn size_of_csi_volume(pool: &PoolModel<'_>) -> u64 {
     let requested = pool.declared.data.size.bytes();
-    let same_request = pool.members.iter().filter(|member| {
-        let claim = member.claim(VolumeContent::Data);
-        claim.and_then(|(_, claim)| claim.as_claim().request()).map(bytes) == Some(requested)
-    });
+    let same_request =
+        data_claims(pool).filter(|claim| claim.as_claim().request().map(bytes) == Some(requested));
     same_request.filter_map(bound_bytes).min().unwrap_or(requested)
 }
 
@@ -96,7 +111,7 @@ fn unbound_sizes(volumes: &[LocalVolume], pool: &PoolModel<'_>) -> BTreeSet<u64>
     for volume in volumes {
         *counts.entry(volume.capacity.bytes()).or_default() += 1;
     }
-    for size in pool.members.iter().filter_map(bound_bytes) {
+    for size in data_claims(pool).filter_map(bound_bytes) {
         *counts.entry(size).or_default() -= 1;
     }
     counts.into_iter().filter(|(_, count)| *count > 0).map(|(size, _)| size).collect()

@@ -11,7 +11,7 @@ use tsinfra_model::observed::Observed;
 use tsinfra_model::plan::layout::{ClusterLayout, MemberLayout, PoolLayout, StoredData};
 use tsinfra_model::stack::{Pool, Stack};
 
-use super::data_volume::pvc_bytes;
+use super::data_volume::member_bytes;
 use super::database_pools::known_replicas;
 use super::member::MemberModel;
 use super::roster::{Roster, RosterFilter, RosterPool};
@@ -132,8 +132,9 @@ impl<'a> LayoutSources<'a> {
 
     fn member(&self, pool: &RosterPool<'_>, member: &MemberModel<'_>) -> MemberLayout {
         let name = member.key.name.clone();
-        let claim = member.claim(VolumeContent::Data);
-        let usage = claim.and_then(|(key, _)| self.observed.usage.get(key)?.as_ref().ok());
+        let usages =
+            member.data_claims().map(|(key, _)| self.observed.usage.get(key)?.as_ref().ok());
+        let usages: Vec<_> = usages.collect::<Option<_>>().unwrap_or_default();
 
         let selected_zone =
             self.declaration(pool).and_then(|pool| pool.pod.node_selector.get(LABEL_ZONE));
@@ -153,8 +154,8 @@ impl<'a> LayoutSources<'a> {
             name,
             node: member.node.map(str::to_owned),
             zone,
-            capacity_bytes: claim.map(|(_, claim)| pvc_bytes(claim)),
-            used_bytes: usage.map(|usage| usage.used_bytes),
+            capacity_bytes: member_bytes(member),
+            used_bytes: usages.iter().map(|usage| usage.used_bytes).reduce(u64::saturating_add),
             databases,
         }
     }

@@ -194,6 +194,11 @@ impl<'a> MemberModel<'a> {
         self.volumes_for_scheduling().find_map(|volume| zone_of_volume(&volume.value))
     }
 
+    /// Returns the existing PVCs that hold the database's data files.
+    pub fn data_claims(&self) -> impl Iterator<Item = (&'a ObjectKey, &'a LiveObject)> {
+        VolumeContent::data().filter_map(|content| self.claim(content))
+    }
+
     /// Returns the member's existing PVC for this content.
     pub fn claim(&self, content: VolumeContent) -> Option<(&'a ObjectKey, &'a LiveObject)> {
         let names = self.observed.names();

@@ -57,7 +57,7 @@ impl<'a> PoolModel<'a> {
 
     /// Returns the space that the database keeps free on the volumes with this content.
     pub fn disk_reserve(&self, content: VolumeContent) -> Option<DiskReserve> {
-        if content != VolumeContent::Data || !self.role.stores_data() {
+        if !content.is_data() || !self.role.stores_data() {
             return None;
         }
         let mut settings = self.cluster.settings.clone();

@@ -163,7 +163,7 @@ impl<'a> ClusterDisks<'a> {
 
     /// Returns those of a member's volumes whose usage is known, the data volume first.
     pub fn of(&self, pool: Option<&PoolModel<'_>>, member: &MemberModel<'_>) -> Vec<Disk> {
-        let contents = [VolumeContent::Data].into_iter().chain(VolumeContent::SEPARABLE);
+        let contents = VolumeContent::ALL.into_iter();
         contents.filter_map(|content| self.disk(pool, member, content)).collect()
     }
 
@@ -174,7 +174,7 @@ impl<'a> ClusterDisks<'a> {
         content: VolumeContent,
     ) -> Option<Disk> {
         let (key, claim) = member.claim(content)?;
-        let is_data = content == VolumeContent::Data;
+        let is_data = content.is_data();
         let regions = self.regions.get(member.address.as_str()).filter(|_| is_data);
         let measured = self.observed.usage.get(key).and_then(|usage| usage.as_ref().ok()).copied();
         let capacity_bytes = bytes(claim.as_claim().capacity()?);

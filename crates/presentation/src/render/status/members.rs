@@ -178,7 +178,7 @@ fn claims(member: &MemberModel<'_>, observed: &Observed) -> String {
     };
     let data = diagnose(VolumeContent::Data);
     let mut cell = data.map_or("-".to_owned(), |claim| format!("{} {}", phase(claim), size(claim)));
-    for content in VolumeContent::SEPARABLE {
+    for content in VolumeContent::ALL.into_iter().skip(1) {
         let Some(claim) = diagnose(content) else { continue };
         cell += &if data.map(phase) == Some(phase(claim)) {
             format!(", {} {}", content.as_str(), size(claim))

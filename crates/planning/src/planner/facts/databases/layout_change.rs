@@ -194,7 +194,9 @@ impl<'a> PlanOutcome<'a> {
             if claim.is_some_and(|(key, _)| self.deleted.contains(key)) {
                 // The new PVC comes from the StatefulSet's template, and can bind any volume.
                 layout.capacity_bytes = None;
-            } else if claim.map_or(*is_started, |(key, _)| self.expanded.contains(key)) {
+            } else if claim.is_none() && *is_started
+                || member.data_claims().any(|(key, _)| self.expanded.contains(key))
+            {
                 layout.capacity_bytes = volume.is_size_known.then_some(volume.bytes);
             }
             if self.departing.contains(&member.address) {

@@ -18,10 +18,12 @@ use crate::planner::input::PlanInput;
 /// The field path of the storage request of a PVC or PVC template.
 const REQUEST_FIELD: &str = ".spec.resources.requests.storage";
 
-/// Returns the size of a StatefulSet's data PVC template, in bytes.
+/// Returns the total size of a StatefulSet's data PVC templates, in bytes.
 pub fn data_bytes(input: &PlanInput<'_>, set: &Value) -> u64 {
-    let template = input.stack.names.claim_template(set, VolumeContent::Data);
-    template.and_then(|template| ClaimView(template).request()).map_or(0, bytes)
+    let templates =
+        VolumeContent::data().filter_map(|content| input.stack.names.claim_template(set, content));
+    let requests = templates.filter_map(|template| ClaimView(template).request());
+    requests.map(bytes).fold(0, u64::saturating_add)
 }
 
 pub struct ClaimExpansion<'a> {

@@ -144,8 +144,8 @@ impl IncompleteMember {
         let mut ids = all
             .iter()
             .filter_map(|(claim, live)| Some((claim, (*live)?.annotation(ANNOTATION_MEMBER)?)));
-        if let (Some((one, id)), Some((other, other_id))) = (ids.next(), ids.next())
-            && id != other_id
+        if let Some((one, id)) = ids.next()
+            && let Some((other, _)) = ids.find(|(_, other_id)| *other_id != id)
         {
             member.mismatched_claims = Some((one.clone(), other.clone()));
         }

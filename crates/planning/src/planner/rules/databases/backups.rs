@@ -100,7 +100,7 @@ fn exporting_members(
         let name = &member.key.name;
         let blocks_job = member.claims.iter().any(|(key, live)| {
             !ClaimDiagnosis::new(input.observed, key, live).condition.admits_new_pods()
-                && input.stack.names.content_of_claim(key) == Some(VolumeContent::Data)
+                && input.stack.names.content_of_claim(key).is_some_and(VolumeContent::is_data)
         });
         if blocks_job && members.running.contains(name) {
             members.running.retain(|other| other != name);

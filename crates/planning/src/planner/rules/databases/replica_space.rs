@@ -5,7 +5,7 @@ use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::wording::bytes;
 
 use crate::model::cluster::ClusterModel;
-use crate::model::data_volume::pvc_bytes;
+use crate::model::data_volume::member_bytes;
 use crate::planner::facts::databases::regions::layout::usable_bytes;
 use crate::planner::facts::databases::sizes::{self, ReplicaGrowth, total};
 use crate::planner::facts::membership::members::pool_bytes;
@@ -29,7 +29,7 @@ pub fn check(
     for pool in cluster.storage_pools() {
         for member in &pool.members {
             // An automatic expansion can have made a volume larger than the stack declares.
-            let actual = member.storage.first().and_then(|storage| storage.claim).map(pvc_bytes);
+            let actual = member_bytes(member);
             let size = pool_bytes(input, pool).max(actual.unwrap_or(0));
             let free = usable_bytes(size)
                 .saturating_sub(used.get(member.address.as_str()).copied().unwrap_or(0));

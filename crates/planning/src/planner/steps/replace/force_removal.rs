@@ -76,7 +76,7 @@ pub fn force_removal(
     let sent_label = format!("{SENT_PREFIX}{id}");
     let is_sent =
         work.claims.iter().any(|(_, claim)| claim.label(LABEL_FORCE_REMOVED) == Some(&sent_label));
-    let timeout = durations::drain_seconds(lost.pool.declared.data.size.bytes());
+    let timeout = durations::drain_seconds(lost.pool.declared.data_bytes());
     let until =
         Until::MemberRemoved { cluster: cluster_name.clone(), address: address.clone(), id: *id };
     if !is_sent {

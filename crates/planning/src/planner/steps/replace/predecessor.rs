@@ -25,7 +25,7 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft) {
 
         // The database cannot be idle before this step. If the old volume returns, the pod restarts.
         let expects = vec![Expect::Ready { object: failed.pod.clone() }];
-        let timeout_seconds = durations::drain_seconds(failed.pool.declared.data.size.bytes());
+        let timeout_seconds = durations::drain_seconds(failed.pool.declared.data_bytes());
         plan.add_step(
             StepName::Execute(failed.name, &name),
             Step { expects, timeout_seconds, ..step },

@@ -52,8 +52,10 @@ pub fn build(
         let size = |address: &String| {
             let (set, ordinal) = names::split_address(address)?;
             let set = ObjectKey::namespaced(Kind::StatefulSet, namespace, set.to_owned());
-            let claim = input.stack.names.claim(&set, VolumeContent::Data, ordinal);
-            input.observed.objects.get(&claim).map(pvc_bytes)
+            let keys =
+                VolumeContent::data().map(|data| input.stack.names.claim(&set, data, ordinal));
+            let claims = keys.filter_map(|key| input.observed.objects.get(&key));
+            claims.map(pvc_bytes).reduce(u64::saturating_add)
         };
         let sizes = replica_map.members.iter().map(|address| size(address).unwrap_or(0));
         for (index, size) in (0..).zip(sizes.chain(joining.iter().map(|(_, size)| *size))) {
