@@ -12,14 +12,33 @@ region_dirs() {
     done
 }
 
-# Hard-links a directory. Compaction replaces files at any time, so the copy is repeated until nothing changed during it.
+region_files() {
+    local dirs
+    mapfile -t dirs < <(region_dirs sequence "$1"; region_dirs unsequence "$1")
+    ((${#dirs[@]} == 0)) || find "${dirs[@]}" -name '*.tsfile' | sort
+}
+
+# link_region REGION TARGET: hard-links each directory of a region to TARGET/KIND/N.
+link_region() {
+    local kind number dir
+    for kind in sequence unsequence; do
+        mkdir -p "$2/$kind" || return
+        number=0
+        while read -r dir; do
+            cp -al "$dir" "$2/$kind/$((number++))" || return
+        done < <(region_dirs "$kind" "$1")
+    done
+}
+
+# snapshot REGION TARGET: like `link_region`. Compaction replaces files at any time, and moves rows from one directory to another.
+# So the whole region is linked again until nothing changed meanwhile.
 snapshot() {
     local before
     for _ in 1 2 3 4 5 6 7 8 9 10; do
         rm -rf "$2"
-        before=$(find "$1" -name '*.tsfile' | sort)
-        cp -al "$1" "$2" && [[ $before == "$(find "$1" -name '*.tsfile' | sort)" ]] && return
+        before=$(region_files "$1")
+        link_region "$1" "$2" && [[ $before == "$(region_files "$1")" ]] && return
     done
-    echo "the files in $1 keep changing" >&2
+    echo "the files of region $1 keep changing" >&2
     return 1
 }

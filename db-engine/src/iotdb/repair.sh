@@ -27,15 +27,11 @@ await() {
 # LOAD orders files by name, and the value loaded last wins. So unsequence files are numbered after sequence files, and each
 # kind by its version. A file without a .resource is still open and holds only rows written after the flush.
 link_all() {
-    local number=1000000000 pair kind dir file tables target extra
+    local number=1000000000 pair kind file tables target extra
     for pair in "$@"; do
         mkdir -p "$work/${pair%:*}"
+        snapshot "${pair#*:}" "$work/raw"
         for kind in sequence unsequence; do
-            rm -rf "$work/raw" && mkdir "$work/raw"
-            while read -r dir; do
-                number=$((number + 1))
-                snapshot "$dir" "$work/raw/$number"
-            done < <(region_dirs "$kind" "${pair#*:}")
             while read -r _ file; do
                 [[ -e $file.resource ]] || continue
                 tables=()
@@ -48,7 +44,7 @@ link_all() {
                 for extra in resource mods mods2; do
                     [[ ! -e $file.$extra ]] || cp "$file.$extra" "$target.$extra"
                 done
-            done < <(find "$work/raw" -name '*.tsfile' | sed 's|.*/[0-9]*-\([0-9]*\)-[^/]*$|\1 &|' | sort -n)
+            done < <(find "$work/raw/$kind" -name '*.tsfile' | sed 's|.*/[0-9]*-\([0-9]*\)-[^/]*$|\1 &|' | sort -n)
         done
     done
     rm -rf "$work/raw"

@@ -2,13 +2,7 @@
 # Hard-links the sealed data files of the regions in the arguments into files/REGION/KIND/N.
 # The files keep their names, so that restic recognizes the ones that it has already read.
 for region in "$@"; do
-    for kind in sequence unsequence; do
-        mkdir -p "files/$region/$kind"
-        number=0
-        while read -r dir; do
-            snapshot "$dir" "files/$region/$kind/$((number++))"
-        done < <(region_dirs "$kind" "$region")
-    done
+    snapshot "$region" "$PWD/files/$region"
 done
 while read -r file; do
     case $file in

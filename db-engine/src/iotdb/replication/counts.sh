@@ -5,16 +5,8 @@ export LC_ALL=C
 links=${TSINFRA_STATE_DIR:-/iotdb/data/tsinfra}/count/$1
 rm -rf "$links"
 links=$links/$$
-mkdir -p "$links"
 trap 'rm -rf "$links"' EXIT
-
-# Compaction moves rows from unsequence files to sequence files, so this order misses no row.
-number=0
-for kind in unsequence sequence; do
-    while read -r dir; do
-        snapshot "$dir" "$links/$kind-$((number++))"
-    done < <(region_dirs "$kind" "$1")
-done
+snapshot "$1" "$links"
 
 # Prints BUCKET PARTITION SERIES START END COUNT IS_DISTINCT for each series of the file in $FILE.
 #
@@ -105,11 +97,11 @@ function end_bucket() { printf "%d %.0f %.0f %.0f %.0f\n", bucket, least, most, 
 }
 END { if (NR) { end_series(); end_bucket() } }'
 
-for file in "$links"/*/*/*.tsfile; do
+for file in "$links"/*/*/*/*.tsfile; do
     # A file without a .resource is still open. A file without the closing word is truncated, so its rows count as missing.
     [[ -e $file.resource && $(tail -c 6 "$file" | tr -d '\0') == TsFile ]] || continue
     partition=${file%/*} distinct=0
-    [[ $file != "$links"/sequence-* || -e $file.mods || -e $file.mods2 ]] || distinct=1
+    [[ $file != "$links"/sequence/* || -e $file.mods || -e $file.mods2 ]] || distinct=1
     FILE=$file awk -v size="$(stat -c %s "$file")" -v partition="${partition##*/}" -v distinct=$distinct "$read_index" || exit
     printf . >&2
 done | sort -S 16M -k1,1n -k2,2n -k3,3n -k4,4n | awk "$sum_buckets"
