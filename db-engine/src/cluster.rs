@@ -140,17 +140,17 @@ impl From<EngineKind> for String {
     }
 }
 
-/// A stored product name that this release does not support. The message is serde's.
+/// A stored name that this release does not support. The message is serde's.
 #[derive(Debug, thiserror::Error)]
 #[error("unknown variant `{0}`")]
-pub struct UnknownEngine(String);
+pub struct UnknownVariant(String);
 
 impl TryFrom<String> for EngineKind {
-    type Error = UnknownEngine;
+    type Error = UnknownVariant;
 
-    fn try_from(name: String) -> Result<Self, UnknownEngine> {
+    fn try_from(name: String) -> Result<Self, UnknownVariant> {
         let found = Self::with_dialects().find(|engine| engine.product() == name);
-        found.ok_or(UnknownEngine(name))
+        found.ok_or(UnknownVariant(name))
     }
 }
 
@@ -206,29 +206,58 @@ impl fmt::Display for Role {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
+#[serde(into = "&'static str", try_from = "String")]
 pub enum VolumeContent {
     /// The database's data files, and all other files that have no separate volume.
     Data,
+    /// A further volume for data files, with its number from 2 to [`Self::DATA_VOLUMES_MAX`].
+    ExtraData(u8),
     Wal,
     /// The log files for operators. A member that loses them loses no data.
     Logs,
 }
 
 impl VolumeContent {
+    /// The most data volumes of a member. Every plan derives the name of each possible PVC.
+    pub const DATA_VOLUMES_MAX: u8 = 8;
+
     /// All kinds of content that a volume can hold, with data first.
-    pub const ALL: [Self; 3] = [Self::Data, Self::Wal, Self::Logs];
+    pub const ALL: [Self; 10] = [
+        Self::Data,
+        Self::ExtraData(2),
+        Self::ExtraData(3),
+        Self::ExtraData(4),
+        Self::ExtraData(5),
+        Self::ExtraData(6),
+        Self::ExtraData(7),
+        Self::ExtraData(8),
+        Self::Wal,
+        Self::Logs,
+    ];
 
     /// The kinds of content without which a member's data is incomplete, with data first.
-    pub const ESSENTIAL: [Self; 2] = [Self::Data, Self::Wal];
+    pub const ESSENTIAL: [Self; 9] = [
+        Self::Data,
+        Self::ExtraData(2),
+        Self::ExtraData(3),
+        Self::ExtraData(4),
+        Self::ExtraData(5),
+        Self::ExtraData(6),
+        Self::ExtraData(7),
+        Self::ExtraData(8),
+        Self::Wal,
+    ];
 
     /// The kinds of content that can be stored on their own volume instead of the data volume.
     pub const SEPARABLE: [Self; 2] = [Self::Wal, Self::Logs];
 
-    /// The content's key in a stack file, which is also the name of its volume in a pod.
+    /// The name of the volume in a pod. It has no hyphen, because it starts the names of PVCs.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Data => "data",
+            Self::ExtraData(number) => {
+                ["data2", "data3", "data4", "data5", "data6", "data7", "data8"][number as usize - 2]
+            }
             Self::Wal => "wal",
             Self::Logs => "logs",
         }
@@ -241,7 +270,11 @@ impl VolumeContent {
 
     /// True for a volume with the database's data files.
     pub fn is_data(self) -> bool {
-        self == Self::Data
+        matches!(self, Self::Data | Self::ExtraData(_))
+    }
+
+    pub fn is_extra_data(self) -> bool {
+        matches!(self, Self::ExtraData(_))
     }
 
     /// The key of the table in a pool's `storage` that declares the volume. `None` if `storage`
@@ -257,10 +290,24 @@ impl VolumeContent {
     /// The name of the volume's content, as messages print it.
     pub fn title(self) -> &'static str {
         match self {
-            Self::Data => "data",
+            Self::Data | Self::ExtraData(_) => self.as_str(),
             Self::Wal => "write-ahead log",
             Self::Logs => "logs",
         }
+    }
+}
+
+impl From<VolumeContent> for &'static str {
+    fn from(content: VolumeContent) -> Self {
+        content.as_str()
+    }
+}
+
+impl TryFrom<String> for VolumeContent {
+    type Error = UnknownVariant;
+
+    fn try_from(name: String) -> Result<Self, UnknownVariant> {
+        Self::from_name(&name).ok_or(UnknownVariant(name))
     }
 }
 

@@ -94,6 +94,13 @@ impl Workloads for Kaiwudb {
     ) -> Result<(), Unsupported> {
         match content {
             VolumeContent::Data | VolumeContent::Logs => Ok(()),
+            VolumeContent::ExtraData(_) => Err(Unsupported::new(
+                format!(
+                    "tsinfra supports only one data volume for a {} member",
+                    self.dialect.variant.title()
+                ),
+                "remove `data_volumes`. To use more disks, run more members",
+            )),
             VolumeContent::Wal => Err(Unsupported::new(
                 format!(
                     "{} does not support a separate volume for the write-ahead log",

@@ -64,6 +64,10 @@ impl Workloads for Tdengine {
     ) -> Result<(), Unsupported> {
         match content {
             VolumeContent::Data | VolumeContent::Logs => Ok(()),
+            VolumeContent::ExtraData(_) => Err(Unsupported::new(
+                "tsinfra supports only one data volume for a TDengine member",
+                "remove `data_volumes`. To use more disks, run more members",
+            )),
             VolumeContent::Wal => Err(Unsupported::new(
                 "TDengine does not support a separate volume for the write-ahead log",
                 "remove `wal`. Each vnode keeps its write-ahead log on the data volume",

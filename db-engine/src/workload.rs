@@ -25,6 +25,10 @@ pub const NODE_ZONES_VARIABLE: &str = "TSINFRA_NODE_ZONES";
 /// pools.
 pub const POOL_VARIABLE: &str = "TSINFRA_POOL";
 
+/// The environment variable with the mount paths of a member's data volumes after the first,
+/// separated by spaces.
+pub const DATA_VOLUMES_VARIABLE: &str = "TSINFRA_DATA_VOLUMES";
+
 /// The process that every member of a pool runs. Only the member's name differs.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Workload {

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::Command;
 
 use db_engine::process::environment;
-use db_engine::workload::EnvValue;
+use db_engine::workload::{DATA_VOLUMES_VARIABLE, EnvValue};
 use tsinfra::desired::members;
 
 const SETTINGS: &str = r#"
@@ -43,6 +43,9 @@ fn start(home: &Path, pool: &str, settings: &str, exit_code: i32) -> String {
     let cluster = &stack.clusters["demo"];
     let workload = members::workload(&stack, cluster, &cluster.pools[pool]);
     let variables = workload.env.into_iter().map(|(name, value)| match value {
+        EnvValue::Text(text) if name == DATA_VOLUMES_VARIABLE => {
+            (name, text.replace("/iotdb/", "./"))
+        }
         EnvValue::Text(text) => (name, text),
         EnvValue::ClusterId => (name, fs::read_to_string(home.join("state")).unwrap_or_default()),
         _ => (name, "demo-0".to_owned()),
@@ -122,5 +125,24 @@ fn data_node_of_another_cluster_exits() {
             start(home.path(), "data", SETTINGS, exit_code);
             assert_eq!(home.path().join("served").exists(), exit_code == 0);
         }
+    }
+}
+
+#[test]
+fn data_node_does_not_start_with_an_emptied_volume() {
+    let pool = "[cluster.demo.pool.disks]\nrole = 'storage'\nnodes = 1\n\
+                storage = { tier = 'disk', size = '10Gi', data_volumes = 3 }";
+    let home = image("echo started");
+    for _ in 0..2 {
+        assert_eq!(start(home.path(), "disks", pool, 0), "started\n");
+    }
+
+    fs::remove_dir_all(home.path().join("data3")).expect("the volume");
+    for _ in 0..2 {
+        let output = start(home.path(), "disks", pool, 1);
+        assert!(
+            output.contains("data3 has lost its files") && !output.contains("started"),
+            "{output}"
+        );
     }
 }

@@ -494,3 +494,50 @@ fn a_download_has_exactly_its_directories_with_their_empty_subdirectories() {
     let found = worker.shell("cd staging/files && find * | sort").output().unwrap().stdout;
     assert_eq!(String::from_utf8(found).unwrap(), "2\n2/a\n2/wal\nmnode\nmnode/c\n");
 }
+
+/// A member with two data volumes gets the snapshot of a member with one.
+#[test]
+#[ignore = ".ci/run plane"]
+fn snapshot_has_the_files_of_every_data_volume() {
+    let worker = Worker::initialized();
+    let unit = db_engine::backup::ExportUnit {
+        slice: None,
+        member: String::new(),
+        directory: "4".to_owned(),
+        database: "root.a".to_owned(),
+    };
+    let export = db_engine::backup::FileExport::export(&db_engine::iotdb::Iotdb, &[unit]);
+    let [db_engine::backup::Instruction::Script { text, .. }] = export[..] else {
+        panic!("{export:?}")
+    };
+    let stage = r#"for file in one/sequence/root.a/4/0/1-1 two/sequence/root.a/4/0/1-2 two/unsequence/root.a/4/0/1-3; do
+        mkdir -p ${file%/*} staging; [ -e $file-0-0.tsfile ] || echo $file | tee $file-0-0.tsfile >$file-0-0.tsfile.resource
+    done
+    export dn_data_dirs=$PWD/one,$PWD/two TSINFRA_DATA_VOLUMES=$PWD/two TSINFRA_STATE_DIR=$PWD
+    cd staging && bash -c "$1" export 4"#;
+    let mirror = worker.path("two/tsinfra/staging");
+
+    let mut summary = serde_json::Value::Null;
+    for unmodified in [0, 6] {
+        assert!(worker.shell(stage).arg(text).status().unwrap().success());
+        assert!(mirror.join("files/4/unsequence/0/volume/0/1-3-0-0.tsfile").exists());
+
+        let mut upload = worker.shell(SCRIPT);
+        upload.args(["upload", "db-data-0", "a=b", "0"]).env("MIRRORS", &mirror);
+        let output = String::from_utf8(upload.output().unwrap().stdout).unwrap();
+        let (files, json) = output.split_once('\n').unwrap();
+        summary = serde_json::from_str(json).unwrap();
+        assert_eq!((files.trim(), &summary["total_files_processed"]), ("6", &6.into()));
+        assert_eq!(summary["files_unmodified"], unmodified);
+        assert!(!mirror.join("files").exists());
+    }
+
+    let snapshot = summary["snapshot_id"].as_str().unwrap().to_owned();
+    worker.succeed(&WorkerCommand::Download {
+        snapshot,
+        directory: "4".to_owned(),
+        only: String::new(),
+    });
+    let restored = worker.path("staging/files/4/sequence/1/volume/0/1-2-0-0.tsfile");
+    assert_eq!(fs::read_to_string(restored).unwrap(), "two/sequence/root.a/4/0/1-2\n");
+}

@@ -15,6 +15,7 @@ mod recovery;
 mod compute_nodes;
 mod custom_names;
 mod declared_databases;
+mod data_volumes;
 mod dnodes;
 mod empty_compute_pools;
 mod drift;

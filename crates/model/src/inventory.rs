@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use db_engine::cluster::EngineKind;
+use db_engine::cluster::VolumeContent;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -197,6 +198,9 @@ pub struct ClusterState {
     /// restore the original size.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_wal_size_lowered: bool,
+    /// True if a declared pool has several data volumes. The state lists a PVC only once it exists.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_several_data_volumes: bool,
     /// The settings that statements have changed in running members, by pod name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub online_settings: BTreeMap<String, OnlineSettings>,
@@ -328,8 +332,15 @@ impl Inventory {
 
     /// Returns the format version for a document that embeds the state: `usual`, or one that older
     /// releases reject. Those releases would ignore custom names, delete a generated password as
-    /// undeclared, and leave log volumes behind.
+    /// undeclared, and leave log volumes or further data volumes behind.
     pub fn required_format(&self, usual: Format) -> Format {
+        let claims = self.items.keys().filter(|key| key.kind == Kind::PersistentVolumeClaim);
+        let mut contents = claims.filter_map(|key| self.pools.content_of_claim(key));
+        let is_declared = self.clusters.values().any(|cluster| cluster.has_several_data_volumes);
+        if is_declared || contents.any(VolumeContent::is_extra_data) {
+            return sealed::DATA_VOLUMES_FORMAT;
+        }
+
         let is_new = |key: &ObjectKey| {
             key.kind == Kind::Secret && !names::is_certificates_name(&key.name)
                 || self.pools.is_log_claim(key)

@@ -35,6 +35,10 @@ pub struct Format {
 /// Version 2.0 is the placeholder for a compressed state.
 pub const GUARDED_FORMAT: Format = Format { major: 2, minor: 1 };
 
+/// The format of a state or plan in which a member has several data volumes. 0.3.0 and earlier would
+/// not attribute those PVCs to their members, and must therefore reject it.
+pub const DATA_VOLUMES_FORMAT: Format = Format { major: 3, minor: 0 };
+
 impl Format {
     /// Parses a string such as `"1.0"`, or a bare number such as `1`, which the earliest files
     /// used.
@@ -114,7 +118,7 @@ pub fn open(bytes: &[u8], supported: Format) -> Result<VerifiedDocument, SealErr
     let value: Value =
         serde_json::from_slice(bytes).map_err(|error| SealError::InvalidJson(error.to_string()))?;
     let format = value.get(FORMAT).and_then(Format::from_json).ok_or(SealError::Unversioned)?;
-    if format.major != supported.major && format != GUARDED_FORMAT {
+    if format.major != supported.major && ![GUARDED_FORMAT, DATA_VOLUMES_FORMAT].contains(&format) {
         return Err(SealError::UnsupportedFormat(format));
     }
     let has_digest = match value.get(DIGEST) {

@@ -324,7 +324,8 @@ pub struct Pool {
     /// The number of members.
     pub nodes: u32,
     pub data: Storage,
-    /// The volumes that each pod has in addition to its data volume, such as the WAL volume.
+    /// The volumes that each pod has in addition to its first data volume, such as the WAL volume.
+    /// Further data volumes are copies of `data`.
     pub separate_volumes: BTreeMap<VolumeContent, Storage>,
     /// The CPU limit of one member, or its request if it has no limit.
     pub cpu: Quantity,
@@ -456,9 +457,22 @@ impl Pool {
         std::iter::once((VolumeContent::Data, &self.data)).chain(separate_volumes)
     }
 
+    /// Returns the volumes of [`Self::storage`] that have their own table in the stack.
+    pub fn declared_storage(&self) -> impl Iterator<Item = (VolumeContent, &Storage)> {
+        self.storage().filter(|(content, _)| !content.is_extra_data())
+    }
+
     /// Returns the volumes of [`Self::storage`] that hold the database's data files.
     pub fn data_volumes(&self) -> impl Iterator<Item = VolumeContent> {
         self.storage().map(|(content, _)| content).filter(|content| content.is_data())
+    }
+
+    /// Returns the words that follow the size of one data volume, such as ` x 2`.
+    pub fn data_volumes_suffix(&self) -> String {
+        match self.data_volumes().count() {
+            1 => String::new(),
+            count => format!(" x {count}"),
+        }
     }
 
     /// Returns the declared size of all data volumes of one member.

@@ -2,6 +2,23 @@
 set -eu
 shopt -s nullglob
 IFS=',; ' read -r -a data_dirs <<<"${dn_data_dirs:-data/datanode/data}"
+state=${TSINFRA_STATE_DIR:-/iotdb/data/tsinfra}
+
+# A hard link cannot leave its volume. So each further data volume mirrors the paths below $state, and symbolic links lead there.
+# mirror_beside FILE PATH: prints the mirror of PATH on the volume of FILE, or nothing if FILE is on the first volume.
+mirror_beside() {
+    local volume
+    for volume in ${TSINFRA_DATA_VOLUMES-}; do
+        [[ $1 != "$volume"/* ]] || echo "$volume/tsinfra/${2#"$state"/}"
+    done
+}
+
+# Deletes a path below $state, and its mirrors.
+discard() {
+    local volume
+    for volume in ${TSINFRA_DATA_VOLUMES-}; do rm -rf "$volume/tsinfra/${1#"$state"/}"; done
+    rm -rf "$1"
+}
 
 # Prints the directories of one kind (sequence or unsequence) of one region.
 region_dirs() {
@@ -18,14 +35,21 @@ region_files() {
     ((${#dirs[@]} == 0)) || find "${dirs[@]}" -name '*.tsfile' | sort
 }
 
-# link_region REGION TARGET: hard-links each directory of a region to TARGET/KIND/N.
+# link_region REGION TARGET: hard-links each directory of a region to TARGET/KIND/N. On a further volume, N is a symbolic link
+# with the one entry `volume`. restic follows a symbolic link only on the way to a path that it is given.
 link_region() {
-    local kind number dir
+    local kind number dir target mirror
     for kind in sequence unsequence; do
         mkdir -p "$2/$kind" || return
         number=0
         while read -r dir; do
-            cp -al "$dir" "$2/$kind/$((number++))" || return
+            target=$2/$kind/$((number++))
+            mirror=$(mirror_beside "$dir" "$target")
+            if [[ -n $mirror ]]; then
+                mkdir -p "$mirror" && ln -s "$mirror" "$target" || return
+                target=$mirror/volume
+            fi
+            cp -al "$dir" "$target" || return
         done < <(region_dirs "$kind" "$1")
     done
 }
@@ -35,7 +59,7 @@ link_region() {
 snapshot() {
     local before
     for _ in 1 2 3 4 5 6 7 8 9 10; do
-        rm -rf "$2"
+        discard "$2"
         before=$(region_files "$1")
         link_region "$1" "$2" && [[ $before == "$(region_files "$1")" ]] && return
     done

@@ -5,7 +5,6 @@
 #   await-load REGION   succeed when LOAD has consumed the region's files
 #   clean               remove the files and the record of an unclean stop
 # Exit code 75 means "still in progress". Saved plans of earlier releases link DIRECTORY:REGION, and load without `stage`.
-state=${TSINFRA_STATE_DIR:-/iotdb/data/tsinfra}
 work=$state/repair
 load=${TSINFRA_LOAD_DIR:-/iotdb/ext/tsinfra}/repair
 
@@ -27,7 +26,7 @@ await() {
 # LOAD orders files by name, and the value loaded last wins. So unsequence files are numbered after sequence files, and each
 # kind by its version. A file without a .resource is still open and holds only rows written after the flush.
 link_all() {
-    local number=1000000000 pair kind file tables target extra
+    local number=1000000000 pair kind file tables target mirror extra
     for pair in "$@"; do
         mkdir -p "$work/${pair%:*}"
         snapshot "${pair#*:}" "$work/raw"
@@ -39,21 +38,34 @@ link_all() {
                 [[ -z ${tables[0]-} ]] || ! all_deleted "$file" "${tables[@]}" || continue
                 number=$((number + 1))
                 target=$work/${pair%:*}/$number-$number-0-0.tsfile
-                ln "$file" "$target"
-                drop_unused_schemas "$target"
+                mirror=$(mirror_beside "$(readlink "${file%/volume/*}")" "$target")
+                if [[ -n $mirror ]]; then mkdir -p "${mirror%/*}" && ln -s "$mirror" "$target"; fi
+                ln "$file" "${mirror:-$target}"
+                drop_unused_schemas "${mirror:-$target}"
                 for extra in resource mods mods2; do
                     [[ ! -e $file.$extra ]] || cp "$file.$extra" "$target.$extra"
                 done
-            done < <(find "$work/raw/$kind" -name '*.tsfile' | sed 's|.*/[0-9]*-\([0-9]*\)-[^/]*$|\1 &|' | sort -n)
+            done < <(find -L "$work/raw/$kind" -name '*.tsfile' | sed 's|.*/[0-9]*-\([0-9]*\)-[^/]*$|\1 &|' | sort -n)
         done
     done
-    rm -rf "$work/raw"
+    discard "$work/raw"
+}
+
+# LOAD moves the files that it reads, so it must get no symbolic link.
+stage() {
+    local link
+    mv "$work/$1" "$load/"
+    for link in "$load/$1"/*.tsfile; do
+        [[ ! -L $link ]] || cp --remove-destination "$(readlink "$link")" "$link"
+    done
+    discard "$work/$1"
 }
 
 case $1 in
 link)
     shift
-    rm -rf "$work" "$load"
+    discard "$work"
+    rm -rf "$load"
     mkdir -p "$work" "$load"
     start link link_all "$@"
     ;;
@@ -61,7 +73,7 @@ await-links)
     await link "the files are still being linked"
     ;;
 stage)
-    [[ -e $work/stage-$2.log ]] || start "stage-$2" mv "$work/$2" "$load/"
+    [[ -e $work/stage-$2.log ]] || start "stage-$2" stage "$2"
     await "stage-$2" "the files are still being copied"
     ;;
 await-load)
@@ -70,7 +82,8 @@ await-load)
     ((${#left[@]} == 0)) || { echo "${#left[@]} files are not loaded yet; the DataNode's log shows the progress" >&2; exit 75; }
     ;;
 clean)
-    rm -rf "$work" "$load" "$state/unclean"
+    discard "$work"
+    rm -rf "$load" "$state/unclean"
     ;;
 *)
     echo "unknown command: $1" >&2

@@ -123,7 +123,7 @@ pub fn workload(cluster: &ClusterSpec, pool: &PoolSpec) -> Workload {
         },
         command: start::command(
             releases::for_version(&cluster.version),
-            pool.role,
+            pool,
             kind.argument,
             records_stops,
             serves_tls,
@@ -156,6 +156,7 @@ pub fn workload(cluster: &ClusterSpec, pool: &PoolSpec) -> Workload {
 fn persistent_dirs(pool: &PoolSpec) -> Vec<PersistentDir> {
     let dir = |content, sub_path, mount_path| PersistentDir { content, sub_path, mount_path };
     let mut dirs = vec![DATA_DIR, dir(VolumeContent::Data, "ext", "/iotdb/ext")];
+    dirs.extend(separate_volumes::extra_data_dirs(pool));
     dirs.extend(
         pool.separate_volumes
             .contains(&VolumeContent::Wal)
@@ -387,5 +388,10 @@ fn identity(cluster: &ClusterSpec, pool: &PoolSpec) -> Vec<(&'static str, String
         .separate_volumes
         .contains(&VolumeContent::Wal)
         .then(|| ("dn_wal_dirs", separate_volumes::WAL_DIR.to_owned()));
-    common.into_iter().chain(role_specific).chain(wal).collect()
+    common
+        .into_iter()
+        .chain(role_specific)
+        .chain(wal)
+        .chain(separate_volumes::data_variables(pool))
+        .collect()
 }

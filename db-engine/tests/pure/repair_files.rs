@@ -8,6 +8,9 @@ use db_engine::iotdb::repair::{IN_PROGRESS, script};
 
 struct Volume(PathBuf);
 
+/// If this file exists, the directory `two` counts as a further data volume.
+const SECOND_VOLUME: &str = "two/is-volume";
+
 impl Volume {
     /// Creates the files, each with its own path as its content.
     fn with_files(test: &str, files: &[&str]) -> Self {
@@ -28,6 +31,9 @@ impl Volume {
         bash.env("TSINFRA_STATE_DIR", self.0.join("state"))
             .env("dn_data_dirs", dirs)
             .env("TSINFRA_LOAD_DIR", self.0.join("ext"));
+        if self.0.join(SECOND_VOLUME).exists() {
+            bash.env("TSINFRA_DATA_VOLUMES", self.0.join("two"));
+        }
         bash.output().unwrap().status.code().unwrap().into()
     }
 
@@ -124,4 +130,28 @@ fn schema_without_rows_is_removed_only_from_the_loaded_copy() {
     let loaded = include_bytes!("recorded/dropped/unused-loaded.tsfile");
     assert_eq!(fs::read(&batch[0]).unwrap(), loaded);
     assert_eq!(fs::read(volume.0.join(file)).unwrap(), original);
+}
+
+#[test]
+fn files_of_a_further_volume_are_linked_on_that_volume() {
+    let files = [
+        "one/sequence/root.a/4/0/900-2-0-0.tsfile",
+        "one/sequence/root.a/4/0/900-2-0-0.tsfile.resource",
+        "two/sequence/root.a/4/0/900-3-0-0.tsfile",
+        "two/sequence/root.a/4/0/900-3-0-0.tsfile.resource",
+        "two/sequence/root.a/5/0/900-1-0-0.tsfile",
+        "two/sequence/root.a/5/0/900-1-0-0.tsfile.resource",
+    ];
+    let volume = Volume::with_files("volumes", &[&files[..], &[SECOND_VOLUME]].concat());
+    volume.link("4 5");
+
+    let batch = volume.batch("4");
+    assert!(batch.iter().all(|file| !file.is_symlink()));
+    let contents = batch.iter().map(|file| fs::read_to_string(file).unwrap());
+    assert_eq!(Vec::from_iter(contents), files[..4]);
+
+    let mirror = volume.0.join("two/tsinfra/repair");
+    assert_eq!(fs::read_dir(mirror.join("5")).unwrap().count(), 1);
+    assert_eq!(volume.run("clean"), 0);
+    assert!(!mirror.exists());
 }

@@ -39,6 +39,7 @@ fn edits(engine: &str) -> Vec<Value> {
     if engine == "iotdb" {
         let wal = json!({ "tier": "temporary", "size": "10Gi" });
         all.push(json!({ "pool": { "data": { "storage": { "wal": wal } } } }));
+        all.push(json!({ "pool": { "data": { "storage": { "data_volumes": 2 } } } }));
     }
     all
 }

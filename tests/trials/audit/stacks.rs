@@ -98,8 +98,29 @@ pub(super) fn random(dice: &mut Dice, clusters: usize) -> Value {
             .into_iter()
             .find(|candidate| parse(candidate).is_ok())
             .expect("some cluster is valid");
+
+        if engine == "iotdb" && dice.one_in(2) {
+            add_data_volumes(dice, &mut document, name);
+        }
     }
     document
+}
+
+/// Gives the members of one storage pool a second data volume.
+fn add_data_volumes(dice: &mut Dice, document: &mut Value, cluster: &str) {
+    let pools = &mut document["cluster"][cluster]["pool"];
+    let mut storing = names(pools);
+    storing.retain(|pool| pools[pool]["role"] == "mixed" || pools[pool]["role"] == "storage");
+    let storage = &mut pools[dice.pick(storing)]["storage"];
+    storage["data_volumes"] = json!(2);
+
+    let tier = storage["tier"].as_str().unwrap().to_owned();
+    if let Some(Value::Array(volumes)) = document["storage"][tier].get_mut("volumes") {
+        for mut volume in volumes.clone() {
+            volume["path"] = json!(format!("{}b", volume["path"].as_str().unwrap()));
+            volumes.push(volume);
+        }
+    }
 }
 
 /// Returns a stack in which the loaded database of at least one cluster sets `pools`.

@@ -8,7 +8,7 @@ use crate::diagnostics::StackError;
 use crate::findings::ErrorLog;
 
 pub(super) fn check(stack: &Stack, findings: &ErrorLog) {
-    for tier_use in TierUse::all(stack) {
+    for tier_use in TierUse::all(stack).filter(|tier_use| !tier_use.content.is_extra_data()) {
         let storage = tier_use.storage;
         let has_class = PatchedField::AttributesClass.value_in(storage.patch.as_json()).is_some();
         let is_local = stack.storage.get(&storage.tier).is_some_and(Tier::is_local);

@@ -11,8 +11,11 @@ use crate::diagnostics::{StackError, quoted};
 use crate::findings::ErrorLog;
 
 pub(super) fn check(stack: &Stack, findings: &ErrorLog) {
-    for tier_use in TierUse::all(stack).filter(|tier_use| tier_use.content != VolumeContent::Data) {
-        if findings.is_valid(&tier_use.volume_path()) {
+    for tier_use in TierUse::all(stack) {
+        // The second data volume stands for all further ones.
+        let is_separate =
+            !tier_use.content.is_data() || tier_use.content == VolumeContent::ExtraData(2);
+        if is_separate && findings.is_valid(&tier_use.volume_path()) {
             check_engine_support(&tier_use, findings);
             check_same_lifecycle(stack, &tier_use, findings);
         }
@@ -33,8 +36,13 @@ fn check_engine_support(tier_use: &TierUse<'_>, findings: &ErrorLog) {
     if let Err(unsupported) =
         driver(cluster.engine).check_separate_volume(pool.role, *content, &settings)
     {
+        let (path, label) = if content.is_extra_data() {
+            (tier_use.volume_key_path("data_volumes"), "several volumes")
+        } else {
+            (tier_use.volume_path(), "separate volume")
+        };
         let error = StackError::new(unsupported.reason)
-            .label(findings.key_span(&tier_use.volume_path()), "separate volume")
+            .label(findings.key_span(&path), label)
             .help(unsupported.help);
         findings.report_conflict(error);
     }

@@ -51,7 +51,7 @@ pub(super) fn check(stack: &Stack, findings: &ErrorLog) {
     for cluster in stack.clusters.values() {
         for pool in cluster.pools.values() {
             for (content, storage) in
-                pool.storage().filter(|(_, storage)| storage.max_size.is_some())
+                pool.declared_storage().filter(|(_, storage)| storage.max_size.is_some())
             {
                 let mut path = vec!["cluster", &cluster.name, "pool", &pool.name, "storage"];
                 path.extend(content.table_key());

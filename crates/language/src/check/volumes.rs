@@ -352,7 +352,10 @@ fn report_too_few(
                 "tier {} has only {available}, but the members that use it need {requested}",
                 quoted(tier)
             ),
-            if uses.iter().any(|tier_use| tier_use.content == VolumeContent::Logs) {
+            if uses.iter().any(|tier_use| tier_use.content.is_extra_data()) {
+                "each member needs all of its `data_volumes` on one node. Declare more volumes, or \
+                 reduce `nodes`"
+            } else if uses.iter().any(|tier_use| tier_use.content == VolumeContent::Logs) {
                 "a member's logs need their own volume. Declare more volumes, or reduce `nodes`"
             } else {
                 "a member's data and its write-ahead log each need their own volume. Declare more \
@@ -376,6 +379,11 @@ fn report_too_few(
             VolumeContent::Data => {
                 error.label(findings.value_span(&tier_use.pool_key_path("nodes")), members)
             }
+            VolumeContent::ExtraData(2) => {
+                let span = findings.value_span(&tier_use.volume_key_path("data_volumes"));
+                error.label(span, "volumes for each member")
+            }
+            VolumeContent::ExtraData(_) => error,
             other => {
                 let span = findings.value_span(&tier_use.volume_key_path("tier"));
                 error.label(span, format!("{} for {members}", other.title()))
@@ -392,7 +400,7 @@ const LABELS_MAX: usize = 4;
 
 fn check_capacity(uses: &[TierUse<'_>], tier: &str, capacity: Quantity, findings: &ErrorLog) {
     for tier_use in uses {
-        if tier_use.size() > capacity {
+        if tier_use.size() > capacity && !tier_use.content.is_extra_data() {
             let name = quoted(tier);
             let message = format!(
                 "the volumes of tier {name} are {capacity} each, but the pool requests {}",

@@ -4,11 +4,12 @@ use super::lookup::{KeyEntry, find_by_path, normalize_name};
 
 /// Pairs the end of a stack key's path with other tools' names for that key. Aliases are lowercase
 /// and have no separators.
-pub const ALIASES: [(&str, &[&str]); 25] = [
+pub const ALIASES: [(&str, &[&str]); 26] = [
     ("cluster.pool.nodes", &["replicas", "replicacount", "members", "scaleout", "scalein"]),
     ("cluster.image.repository", &["registry"]),
     ("cluster.image.pull_secrets", &["imagepullsecrets"]),
     ("pool.storage.size", &["disksize", "volumesize", "pvc", "volumeexpansion"]),
+    ("pool.storage.data_volumes", &["disks", "jbod"]),
     ("pool.storage.patch", &["volumeattributesclass", "volumeattributesclassname", "iops"]),
     ("storage.tier.patch", &["mountoptions", "allowedtopologies"]),
     ("storage.tier.class", &["storageclassname", "storageclass"]),

@@ -1,6 +1,6 @@
 //! The keys of `[cluster.NAME.pool.POOL]`.
 
-use db_engine::cluster::{Role, ScaleOut, VolumeContent};
+use db_engine::cluster::{EngineKind, Role, ScaleOut, VolumeContent};
 
 use super::key::{Key, ValueType};
 use super::pod;
@@ -99,11 +99,21 @@ pub(crate) const POOL: [Key; 11] = [
     super::inherited::POOL_TABLE,
 ];
 
-const STORAGE: [Key; 6] = [
+const STORAGE: [Key; 7] = [
     VOLUME[0],
     VOLUME[1],
     VOLUME[2],
     VOLUME[3],
+    Key::new(
+        "data_volumes",
+        ValueType::Number(1, VolumeContent::DATA_VOLUMES_MAX as i64),
+        "The number of data volumes of each member, each with this `tier`, `size` and `patch`. \
+         IoTDB spreads its data files over them (`dn_data_dirs`). The number cannot change after \
+         the pool is created.",
+    )
+    .only_for(EngineKind::Iotdb)
+    .default("1")
+    .example("2"),
     Key::new(
         VolumeContent::Wal.as_str(),
         ValueType::Table(|| VOLUME.into()),

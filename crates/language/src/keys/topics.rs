@@ -66,7 +66,8 @@ pub static TOPICS: [Topic; 27] = [
         terms: &["pvcs", "persistent volume claim", "claim", "pv", "persistent volume"],
         description: "Each member has a PVC named `data-POD`, and `wal-POD` if its pool sets \
                       `wal`. The pool's `storage.size` sets the size, and `storage.tier` selects \
-                      the StorageClass. The tier's `reclaim` decides whether the data is kept \
+                      the StorageClass. `data_volumes` adds `data2-POD` and so on. The tier's \
+                      `reclaim` decides whether the data is kept \
                       after a scale-in or a destroy.",
         page: "storage.md",
     },

@@ -78,7 +78,9 @@ pub(super) fn read_pool(value: &Value<'_>) -> Option<InheritedPool> {
     });
     let mut claim_templates = BTreeMap::new();
     for (content, value) in table.read("claim_templates", Value::named_entries) {
-        let Some(content) = VolumeContent::from_name(&content) else {
+        let Some(content) =
+            VolumeContent::from_name(&content).filter(|content| !content.is_extra_data())
+        else {
             let message = format!("unknown volume {}", value.name());
             value.report_invalid(message, "unknown", "use `data` or `logs`");
             continue;

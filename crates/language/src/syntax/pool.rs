@@ -35,6 +35,11 @@ pub(super) fn read(
     let storage = table.table("storage");
     let data = read_volume(&storage);
     let mut separate_volumes = BTreeMap::new();
+    let help = "set `data_volumes` to the number of data disks of each member";
+    let data_volumes = storage.read("data_volumes", |value| value.number(help)).unwrap_or(1);
+    for content in VolumeContent::data().take(data_volumes).skip(1) {
+        separate_volumes.insert(content, data.clone());
+    }
     for content in VolumeContent::SEPARABLE {
         if let Some(volume) = storage.read(content.as_str(), Value::table) {
             separate_volumes.insert(content, read_volume(&volume));

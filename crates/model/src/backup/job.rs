@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use db_engine::workload::DATA_VOLUMES_VARIABLE;
 use serde_json::{Map, Value, json};
 use sha2::{Digest as _, Sha256};
 
@@ -228,6 +229,22 @@ impl StagingVolume {
             relative: directory[path.len()..].to_owned(),
         })
     }
+
+    /// Returns the data volumes of a pod after the first, each with its mount path.
+    pub fn extra(pod: &Value) -> Vec<(&str, Self)> {
+        let container = PodView(pod).main_container();
+        let variable = container.and_then(|container| container.variable(DATA_VOLUMES_VARIABLE));
+        let paths = variable.and_then(|variable| variable.0["value"].as_str()).unwrap_or_default();
+        paths.split_whitespace().filter_map(|path| Some((path, Self::find(pod, path)?))).collect()
+    }
+
+    fn mount(&self, name: &str, path: &str) -> Value {
+        let mut mount = json!({ "name": name, "mountPath": path });
+        if let Some(sub_path) = &self.sub_path {
+            mount["subPath"] = json!(sub_path);
+        }
+        mount
+    }
 }
 
 /// Returns a Job that runs beside a member, and mounts its volume. The member's pod owns the Job,
@@ -262,14 +279,28 @@ pub fn for_member(
     spec["tolerations"] = json!([{ "operator": "Exists" }]);
     let claim = json!({ "name": "member", "persistentVolumeClaim": { "claimName": volume.claim } });
     push(&mut spec["volumes"], claim);
-    let mut mount = json!({ "name": "member", "mountPath": VOLUME_MOUNT });
-    if let Some(sub_path) = &volume.sub_path {
-        mount["subPath"] = json!(sub_path);
-    }
     let container = &mut spec["containers"][0];
-    push(&mut container["volumeMounts"], mount);
+    push(&mut container["volumeMounts"], volume.mount("member", VOLUME_MOUNT));
     push(&mut container["env"], variable("STAGING", &format!("{VOLUME_MOUNT}{}", volume.relative)));
+    mount_extra_volumes(spec, &pod.value, volume);
     manifest
+}
+
+/// Mounts the member's further data volumes at the member's own paths, because the staging directory
+/// has symbolic links to them.
+fn mount_extra_volumes(spec: &mut Value, member: &Value, staging: &StagingVolume) {
+    let mut mirrors = Vec::new();
+    for (path, volume) in StagingVolume::extra(member) {
+        let name = format!("member-{}", mirrors.len() + 2);
+        let claim = json!({ "name": name, "persistentVolumeClaim": { "claimName": volume.claim } });
+        push(&mut spec["volumes"], claim);
+        push(&mut spec["containers"][0]["volumeMounts"], volume.mount(&name, path));
+        mirrors.push(format!("{path}{}", staging.relative));
+    }
+
+    if !mirrors.is_empty() {
+        push(&mut spec["containers"][0]["env"], variable("MIRRORS", &mirrors.join(" ")));
+    }
 }
 
 fn has_selinux_level(member: &Value) -> bool {

@@ -1,5 +1,6 @@
 # Runs in the container of a backup Job. `serve` is the container's process, and tsinfra executes the other commands beside it.
 # STAGING is the staging directory on the member's volume. It is unset in a Job that only accesses the repository.
+# MIRRORS lists the same directory on the member's further data volumes. Symbolic links in STAGING lead there.
 set -eu
 set -f
 set -o pipefail
@@ -15,6 +16,7 @@ documented=${RESTIC_PASSWORD-}
 
 clean() {
     [ -z "${STAGING-}" ] || rm -rf "$STAGING/files" "$STAGING/tasks"
+    for mirror in ${MIRRORS-}; do rm -rf "$mirror/files"; done
 }
 stage() {
     [ -z "${STAGING-}" ] || mkdir -p "$STAGING/files" "$STAGING/marks"
@@ -103,13 +105,19 @@ upload)
     cd "$STAGING"
     : >"$tmp/progress"
     # restic omits the files that disappear, and reports success. A new hard link changes a file's ctime.
-    find files -type f | wc -l
+    find ${MIRRORS:+-L} files -type f | wc -l
     # A slice has only new files, and the search for its parent would read every snapshot.
     case $2 in
     tsinfra=slice,*) parent=--force ;;
     *) parent='' ;;
     esac
-    $restic backup --json --ignore-ctime $parent --limit-upload "$3" --host "$1" --tag "$2" files >"$tmp/progress"
+    # restic follows a symbolic link only on the way to a path that it is given. Those paths change, so they must not select the parent.
+    linked=''
+    if [ -n "${MIRRORS-}" ]; then
+        linked=$(find files -type l | sed 's|$|/volume|')
+        parent=--group-by=host
+    fi
+    $restic backup --json --ignore-ctime $parent --limit-upload "$3" --host "$1" --tag "$2" files $linked >"$tmp/progress"
     tail -n 1 "$tmp/progress"
     rm "$tmp/progress"
     clean

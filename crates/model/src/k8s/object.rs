@@ -51,7 +51,7 @@ pub const ANNOTATION_CURRENT_ADDRESS: &str = "tsinfra.dev/called";
 /// a volume.
 pub const fn tier_address_annotation(content: VolumeContent) -> &'static str {
     match content {
-        VolumeContent::Data => "tsinfra.dev/tier-called",
+        VolumeContent::Data | VolumeContent::ExtraData(_) => "tsinfra.dev/tier-called",
         VolumeContent::Wal => "tsinfra.dev/wal-tier-called",
         VolumeContent::Logs => "tsinfra.dev/logs-tier-called",
     }

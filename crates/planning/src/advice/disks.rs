@@ -39,12 +39,13 @@ pub fn shortages(survey: &StackSurvey, invocation: &Invocation) -> Vec<StatusAle
     for cluster in &survey.model().clusters {
         let all = ClusterDisks::new(&samples, observed, cluster);
         for pool in &cluster.pools {
-            for (content, storage) in pool.declared.storage() {
+            for (content, storage) in pool.declared.declared_storage() {
                 let disks = pool.members.iter().filter_map(|member| {
-                    let disk = all
-                        .of(Some(pool), member)
-                        .into_iter()
-                        .find(|disk| disk.content == content)?;
+                    // One key sets the size of all data volumes, so the fullest one decides.
+                    let disks = all.of(Some(pool), member).into_iter();
+                    let disks =
+                        disks.filter(|disk| disk.content.table_key() == content.table_key());
+                    let disk = disks.max_by_key(Disk::effective_percent)?;
                     Some(MemberDisk { member: &member.key.name, disk })
                 });
                 let volumes = PoolVolumes { stack, pool, content, storage, disks: disks.collect() };
@@ -105,7 +106,7 @@ impl PoolVolumes<'_> {
         let MemberDisk { member, disk } = short.iter().min_by_key(|one| {
             (days_left(&one.disk).unwrap_or(u64::MAX), Reverse(one.disk.usage.percent()))
         })?;
-        let volume = match self.content {
+        let volume = match disk.content {
             VolumeContent::Data => format!("The volume of {member}"),
             other => format!("The {} volume of {member}", other.title()),
         };

@@ -86,9 +86,9 @@ pub(super) fn object(input: PoolInput<'_>, hosts: &TierHosts) -> DesiredObject {
     }
     spread::constraints::add(&mut manifest, input);
     spread::locality::pass_zone(&mut manifest["spec"]["template"], input);
-    let volumes = pool.storage().map(|(content, storage)| {
+    let volumes = pool.declared_storage().map(|(content, storage)| {
         let purpose = match content {
-            VolumeContent::Data => "",
+            VolumeContent::Data => &pool.data_volumes_suffix(),
             other => &format!(" for the {}", other.title()),
         };
         let tier = stack.tier_address(&storage.tier);

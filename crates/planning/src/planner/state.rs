@@ -103,6 +103,8 @@ pub fn intent(input: &PlanInput<'_>, plan: &Plan, parts: &ObjectOwners) -> Inven
         if plan.purpose == PlanPurpose::Apply {
             identity_record::store(input, cluster.name, entry);
             entry.peers = seed::peer_addresses(input.stack, cluster.declared);
+            entry.has_several_data_volumes =
+                cluster.declared.pools.values().any(|pool| pool.data_volumes().count() > 1);
             entry.upgrade = upgrade_record(input, plan, cluster);
             entry.backups = backup_records(input, plan, cluster.name);
             placement_record::store(input, plan, cluster, entry);

@@ -207,7 +207,7 @@ fn write_cluster(stack: &Stack, cluster: &Cluster, page: &mut TextBuffer) {
         page.line(1, &describe_pool(stack, cluster, pool, &workload));
         write_pool(pool, page);
         write_patch(pool, workload.container, page);
-        for (content, storage) in pool.storage() {
+        for (content, storage) in pool.declared_storage() {
             page.patch(2, &format!("{} PVC", content.as_str()), &storage.patch);
         }
         page.patch(2, "headless Service", &pool.service_patch);
@@ -304,13 +304,13 @@ fn write_cluster(stack: &Stack, cluster: &Cluster, page: &mut TextBuffer) {
 }
 
 fn describe_pool(stack: &Stack, cluster: &Cluster, pool: &Pool, workload: &Workload) -> String {
-    let volumes = pool.storage().map(|(content, storage)| {
+    let volumes = pool.declared_storage().map(|(content, storage)| {
         let Storage { tier, size, max_size, .. } = storage;
         let size = max_size.map_or_else(|| size.to_string(), |max| format!("{size} (up to {max})"));
         let current_address = stack.tier_address(tier);
         let tier = current_address.name();
         match content {
-            VolumeContent::Data => format!("{size} on tier `{tier}`"),
+            VolumeContent::Data => format!("{size}{} on tier `{tier}`", pool.data_volumes_suffix()),
             other => format!("{size} for the {} on tier `{tier}`", other.title()),
         }
     });

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use db_engine::cluster::VolumeContent;
+use tsinfra_model::backup::job::StagingVolume;
 use tsinfra_model::inventory::Inventory;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::k8s::version::KubernetesVersion;
@@ -95,9 +96,10 @@ pub(super) fn observe(
             cluster.objects.get(claim).and_then(|live| live.as_claim().capacity()).map_or(0, bytes);
         let pod = ObjectKey { kind: Kind::Pod, name: mount.pod.clone(), ..claim.clone() };
         let content = observed.names().content_of_claim(claim).unwrap_or(VolumeContent::Data);
-        let loaded = stored.get(&pod).filter(|_| content == VolumeContent::Data);
-        let used = cluster.used_bytes.get(claim).or(loaded);
-        let used_bytes = used.map_or(0, |used| capacity.min(*used));
+        let volumes = 1 + cluster.get(&pod).map_or(0, |pod| StagingVolume::extra(pod).len() as u64);
+        let loaded = stored.get(&pod).filter(|_| content.is_data()).map(|bytes| bytes / volumes);
+        let used = cluster.used_bytes.get(claim).copied().or(loaded);
+        let used_bytes = used.map_or(0, |used| capacity.min(used));
         observed.usage.insert(
             claim.clone(),
             Ok(VolumeUsage { used_bytes, free_bytes: capacity - used_bytes }),

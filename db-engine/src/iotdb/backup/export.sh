@@ -10,7 +10,7 @@ while read -r file; do
     *.tsfile) [[ -e $file.resource ]] || rm "$file" ;;
     *.tsfile.resource) ;;
     # IoTDB appends deletions to these files, so a link would keep changing.
-    *.tsfile.mods | *.tsfile.mods2) cp -p "$file" copy && mv copy "$file" ;;
+    *.tsfile.mods | *.tsfile.mods2) cp -p "$file" "$file.copy" && mv "$file.copy" "$file" ;;
     ?*) rm "$file" ;;
     esac
-done <<<"$(find files -type f)"
+done <<<"$(find -L files -type f)"

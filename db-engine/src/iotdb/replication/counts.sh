@@ -2,10 +2,10 @@
 # BUCKET LEAST MOST FIRST LAST. It reads only the index of each file, and its memory does not grow with the data.
 set -o pipefail
 export LC_ALL=C
-links=${TSINFRA_STATE_DIR:-/iotdb/data/tsinfra}/count/$1
-rm -rf "$links"
+links=$state/count/$1
+discard "$links"
 links=$links/$$
-trap 'rm -rf "$links"' EXIT
+trap 'discard "$links"' EXIT
 snapshot "$1" "$links"
 
 # Prints BUCKET PARTITION SERIES START END COUNT IS_DISTINCT for each series of the file in $FILE.
@@ -97,7 +97,7 @@ function end_bucket() { printf "%d %.0f %.0f %.0f %.0f\n", bucket, least, most, 
 }
 END { if (NR) { end_series(); end_bucket() } }'
 
-for file in "$links"/*/*/*/*.tsfile; do
+for file in "$links"/*/*/{,volume/}*/*.tsfile; do
     # A file without a .resource is still open. A file without the closing word is truncated, so its rows count as missing.
     [[ -e $file.resource && $(tail -c 6 "$file" | tr -d '\0') == TsFile ]] || continue
     partition=${file%/*} distinct=0

@@ -15,9 +15,9 @@
 //! So tsinfra writes the keys itself and removes the variables from the entrypoint's environment.
 
 use super::{foreign_cluster, interrupted_join};
-use crate::cluster::Role;
+use crate::cluster::{PoolSpec, Role};
 use crate::iotdb::releases::IotdbRelease;
-use crate::iotdb::{compute, unclean_stop};
+use crate::iotdb::{compute, separate_volumes, unclean_stop};
 
 const ENTRYPOINT: &str = "/iotdb/sbin/entrypoint.sh";
 
@@ -45,7 +45,7 @@ set +e"#;
 /// `datanode`.
 pub(super) fn command(
     release: IotdbRelease,
-    role: Role,
+    pool: &PoolSpec,
     argument: &str,
     records_stops: bool,
     serves_tls: bool,
@@ -53,8 +53,8 @@ pub(super) fn command(
     // Older releases have several configuration files, whose keys the vendor's script finds in
     // place.
     let settings = release.has_single_config_file.then_some(WRITE_SETTINGS);
-    let status = (role == Role::Compute).then_some(compute::SET_STATUS);
-    let identity_check = match role {
+    let status = (pool.role == Role::Compute).then_some(compute::SET_STATUS);
+    let identity_check = match pool.role {
         Role::Control => interrupted_join::script("/iotdb"),
         Role::Mixed | Role::Compute | Role::Storage => foreign_cluster::script("/iotdb"),
     };
@@ -64,7 +64,9 @@ pub(super) fn command(
         format!("exec {ENTRYPOINT} {argument}")
     };
     let key_store = serves_tls.then_some(super::tls::BUILD_KEY_STORE);
-    let parts = [key_store, settings, status, Some(&identity_check), Some(&run)];
+    let has_extra_volumes = pool.separate_volumes.iter().any(|content| content.is_extra_data());
+    let volume_check = has_extra_volumes.then_some(separate_volumes::CHECK_VOLUMES);
+    let parts = [key_store, settings, status, volume_check, Some(&identity_check), Some(&run)];
     let parts: Vec<&str> = parts.into_iter().flatten().collect();
     let script = parts.join("\n");
     ["/usr/bin/dumb-init", "--", "/bin/bash", "-c", &script].map(str::to_owned).into()

@@ -1,6 +1,7 @@
 //! Backups of a real IoTDB, with real restic and a real S3 server on the nodes' network.
 
 mod archive;
+mod data_volumes;
 mod failures;
 mod read_only;
 mod recovery;

@@ -131,10 +131,27 @@ pub struct ClusterDisks<'a> {
     age_days: f64,
 }
 
+#[derive(Clone, Copy)]
 struct MemberRegions {
     largest_bytes: u64,
     bytes: u64,
     growth: Option<DiskGrowth>,
+}
+
+impl MemberRegions {
+    /// Returns the share of one data volume. The database writes its files to the volumes in turn.
+    fn on_one_of(self, volumes: usize) -> Self {
+        let volumes = volumes.max(1);
+        Self {
+            largest_bytes: self.largest_bytes / volumes as u64,
+            bytes: self.bytes / volumes as u64,
+            growth: self.growth.map(|growth| DiskGrowth {
+                bytes_per_day: growth.bytes_per_day / volumes as f64,
+                remaining_bytes: growth.remaining_bytes.map(|bytes| bytes / volumes as f64),
+                ..growth
+            }),
+        }
+    }
 }
 
 impl<'a> ClusterDisks<'a> {
@@ -176,6 +193,7 @@ impl<'a> ClusterDisks<'a> {
         let (key, claim) = member.claim(content)?;
         let is_data = content.is_data();
         let regions = self.regions.get(member.address.as_str()).filter(|_| is_data);
+        let regions = regions.map(|regions| regions.on_one_of(member.data_claims().count()));
         let measured = self.observed.usage.get(key).and_then(|usage| usage.as_ref().ok()).copied();
         let capacity_bytes = bytes(claim.as_claim().capacity()?);
         let usage = measured.or_else(|| {

@@ -20,14 +20,14 @@ import org.apache.tsfile.read.reader.chunk.ChunkReader;
 import org.apache.tsfile.read.reader.chunk.TableChunkReader;
 
 final class Replicas {
-  private static final Path DATA = Path.of("/iotdb/data/datanode/data");
+  private static final String[] VOLUMES = ("/iotdb/data " + System.getenv().getOrDefault("TSINFRA_DATA_VOLUMES", "")).split(" ");
 
   /** Maps each region ID to the timestamps of its rows, for the databases `root.plant*` and `plant*`. */
   static Map<String, Set<Long>> rows() throws IOException {
     Map<String, Set<Long>> regions = new TreeMap<>();
     // The layout is {sequence,unsequence}/DATABASE/REGION/PARTITION/FILE.
     for (Path file : sealedFiles()) {
-      Set<Long> times = regions.computeIfAbsent(DATA.relativize(file).getName(2).toString(), id -> new TreeSet<>());
+      Set<Long> times = regions.computeIfAbsent(file.getParent().getParent().getFileName().toString(), id -> new TreeSet<>());
       try (TsFileSequenceReader reader = new TsFileSequenceReader(file.toString())) {
         for (IDeviceID device : reader.getAllDevices()) {
           for (IChunkReader chunk : chunks(reader, device)) {
@@ -58,10 +58,15 @@ final class Replicas {
   }
 
   private static List<Path> sealedFiles() throws IOException {
-    try (Stream<Path> all = Files.walk(DATA)) {
-      return all.filter(file -> DATA.relativize(file).toString().matches("(un)?sequence/(root\\.)?plant.*\\.tsfile"))
-          .filter(file -> Files.exists(Path.of(file + ".resource")))
-          .toList();
+    List<Path> files = new ArrayList<>();
+    for (String volume : VOLUMES) {
+      Path data = Path.of(volume, "datanode/data");
+      try (Stream<Path> all = Files.walk(data)) {
+        all.filter(file -> data.relativize(file).toString().matches("(un)?sequence/(root\\.)?plant.*\\.tsfile"))
+            .filter(file -> Files.exists(Path.of(file + ".resource")))
+            .forEach(files::add);
+      }
     }
+    return files;
   }
 }

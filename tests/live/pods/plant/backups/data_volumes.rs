@@ -1,0 +1,103 @@
+//! A real IoTDB whose DataNodes have two data volumes each.
+
+use tsinfra::k8s::object::{Kind, ObjectKey};
+
+use super::store::Store;
+use crate::kubernetes;
+use crate::pods::plant::PodFixture;
+
+#[test]
+#[ignore = ".ci/explore pods"]
+fn two_disks_are_backed_up_replaced_and_restored() {
+    let mut plant = PodFixture::enter("disks");
+    let store = Store::start(&plant.bed);
+    plant.become_two_disk_stack("disks", 3, &store);
+    plant.add_backup_table().apply("created");
+    plant.start_writing();
+
+    let backed_up = plant.while_flushing(|| {
+        plant.eventually("no file is compacted", || store.has_compacted_file(plant.name));
+        plant.assert_files_on_both_disks(&store);
+        let acknowledged = plant.written();
+        plant.run("backed up during compactions", &["backup", "--auto-approve"]);
+        acknowledged
+    });
+    plant.assert_nothing_left(&store);
+    plant.run("drilled", &["drill", "--auto-approve"]);
+    plant.assert_nothing_left(&store);
+
+    let member = plant.holders().remove(0).remove(0);
+    plant.empty_second_disk(&member);
+    plant.wait_for_status("has lost its files");
+    plant.replace_on_new_disks(&member);
+    plant.assert_all_rows();
+    plant.assert_files_on_both_disks(&store);
+
+    let acknowledged = plant.stop_writing();
+    assert!(acknowledged > backed_up);
+    plant.assert_rows(acknowledged);
+    plant.run("backed up after the replacement", &["backup", "--auto-approve"]);
+
+    plant.destroy_with_volumes(&store);
+    plant.become_two_disk_stack("disks-copy", 2, &store);
+    plant.restore("restored");
+    plant.assert_rows(acknowledged);
+    plant.assert_queried_rows(acknowledged);
+}
+
+impl PodFixture {
+    /// Each node gets the two disks `a` and `b`.
+    fn become_two_disk_stack(&mut self, name: &'static str, data_nodes: u32, store: &Store) {
+        self.become_stack(name, data_nodes, store);
+        for node in ["worker-1", "worker-2", "worker-3"] {
+            self.edit(
+                &disk(name, node, "data"),
+                &[disk(name, node, "a"), disk(name, node, "b")].concat(),
+            );
+        }
+        self.edit(&disk(name, "worker-4", "data"), "");
+        self.edit("size = \"10Gi\" }", "size = \"10Gi\", data_volumes = 2 }");
+    }
+
+    fn assert_files_on_both_disks(&self, store: &Store) {
+        self.eventually("a disk has no data file", || {
+            self.client.flush()?;
+            let mut files = store.files_on_nodes(self.name);
+            files.retain(|file| file.contains("root.plant") && file.ends_with(".tsfile"));
+            let has_files = ["a", "b"].iter().all(|disk| {
+                files.iter().any(|file| file.contains(&format!("/{disk}/data/datanode/data/")))
+            });
+            if has_files { Ok(()) } else { Err(files.join(" ")) }
+        });
+    }
+
+    /// Leaves a member with an empty second volume, as after the exchange of a failed disk.
+    fn empty_second_disk(&self, member: &str) {
+        let node = self.node_of(member);
+        let disks = ["a", "b"]
+            .map(|disk| self.nodes.path(&node, &format!("mnt/{}/{disk}/data", self.name)));
+        let second =
+            disks.iter().find(|disk| !disk.join("datanode/system").exists()).expect("a disk");
+
+        // The running member keeps its mount of the moved directory.
+        let failed = self.nodes.path(&node, &format!("mnt/{}/failed", self.name));
+        std::fs::rename(second, failed).expect("the directory moves");
+        kubernetes::delete(
+            &self.bed.kubeconfig,
+            &ObjectKey::namespaced(Kind::Pod, self.name, member),
+        );
+        self.log_step(&format!("the second disk of {member} is empty"));
+    }
+
+    fn replace_on_new_disks(&mut self, member: &str) {
+        let disks = ["a", "b"].map(|name| disk(self.name, "worker-4", name)).concat();
+        self.edit("]\n\n[cluster.db]", &format!("{disks}]\n\n[cluster.db]"));
+        self.run("replaced on two new disks", &["replace", member, "--auto-approve"]);
+        assert_eq!(self.node_of(member), "worker-4");
+    }
+}
+
+/// Returns the line of a volume in the tier's list.
+fn disk(stack: &str, node: &str, name: &str) -> String {
+    format!("  {{ node = \"{node}\", path = \"/mnt/{stack}/{name}\", capacity = \"10Gi\" }},\n")
+}
