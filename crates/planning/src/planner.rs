@@ -35,7 +35,7 @@ use tsinfra_model::plan::follow_up::FollowUp;
 use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::selection::{Address, Selection};
-use tsinfra_model::plan::{Plan, PlanPurpose};
+use tsinfra_model::plan::{PLAN_FORMAT, Plan, PlanPurpose};
 use tsinfra_model::stack::Stack;
 use tsinfra_model::stack::addresses::ResourceAddress;
 use tsinfra_model::world::DryRunRequest;
@@ -290,6 +290,7 @@ fn build(input: &PlanInput<'_>, mut draft: PlanDraft) -> Plan {
 fn seal(input: &PlanInput<'_>, mut plan: Plan, selection: &Selection) -> Plan {
     plan.refusals.extend(unpinned::refuse_starts(input, &plan).refusals);
     state::record_progress(input, &mut plan);
+    plan.format = plan.inventory.required_format(PLAN_FORMAT);
     consent::redirect_to_apply(input, &mut plan.refusals);
     for refusal in &plan.refusals {
         let (connection, namespace) = (&input.basis.connection, &input.stack.namespace);
