@@ -127,6 +127,13 @@ fn replacement_moves_every_volume() {
     let moved = stack(&two_disks_on([1, 4, 3]));
     delete_iotdb_host(&world.sandbox, &moved);
 
+    let mut disks = [1, 2, 3].map(|node| [(node, "a"), (node, "b")]).concat();
+    disks.push((4, "a"));
+    let refused =
+        plan_for(&world, &stack(&local(&disks)), PlanPurpose::Apply, &LOST.map(str::to_owned));
+    let reasons = format!("{:?}", refused.refusals);
+    assert!(reasons.contains("1 member needs 2 volumes, but only 1"), "{reasons}");
+
     let plan = plan_for(&world, &moved, PlanPurpose::Apply, &LOST.map(str::to_owned));
     let outcome = run(&world, &plan);
     assert!(outcome.is_complete(&plan), "{outcome:#?}");

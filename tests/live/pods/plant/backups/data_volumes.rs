@@ -11,7 +11,9 @@ use crate::pods::plant::PodFixture;
 fn two_disks_are_backed_up_replaced_and_restored() {
     let mut plant = PodFixture::enter("disks");
     let store = Store::start(&plant.bed);
-    plant.become_two_disk_stack("disks", 3, &store);
+    plant.become_two_disk_stack("disks", 4, &store);
+    // The schema must keep a majority without one member.
+    plant.edit("schema_replication = 1", "schema_replication = 3");
     plant.add_backup_table().apply("created");
     plant.start_writing();
 
@@ -28,7 +30,7 @@ fn two_disks_are_backed_up_replaced_and_restored() {
 
     let member = plant.holders().remove(0).remove(0);
     plant.empty_second_disk(&member);
-    plant.wait_for_status("has lost its files");
+    plant.wait_for_refused_start();
     plant.replace_on_new_disks(&member);
     plant.assert_all_rows();
     plant.assert_files_on_both_disks(&store);
@@ -49,13 +51,12 @@ impl PodFixture {
     /// Each node gets the two disks `a` and `b`.
     fn become_two_disk_stack(&mut self, name: &'static str, data_nodes: u32, store: &Store) {
         self.become_stack(name, data_nodes, store);
-        for node in ["worker-1", "worker-2", "worker-3"] {
+        for node in ["worker-1", "worker-2", "worker-3", "worker-4"] {
             self.edit(
                 &disk(name, node, "data"),
                 &[disk(name, node, "a"), disk(name, node, "b")].concat(),
             );
         }
-        self.edit(&disk(name, "worker-4", "data"), "");
         self.edit("size = \"10Gi\" }", "size = \"10Gi\", data_volumes = 2 }");
     }
 
@@ -89,11 +90,21 @@ impl PodFixture {
         self.log_step(&format!("the second disk of {member} is empty"));
     }
 
+    fn wait_for_refused_start(&self) {
+        self.eventually("the member starts without its second disk", || {
+            let mut logs = self.nodes.logs().into_iter().flat_map(std::fs::read_to_string);
+            let is_refused = logs.any(|log| log.contains("/iotdb/data2 has lost its files"));
+            if is_refused { Ok(()) } else { Err("no log has the message".to_owned()) }
+        });
+        self.wait_for_member_state("Unknown");
+        self.wait_for_status("CrashLoopBackOff");
+    }
+
     fn replace_on_new_disks(&mut self, member: &str) {
-        let disks = ["a", "b"].map(|name| disk(self.name, "worker-4", name)).concat();
+        let node = self.node_of(member);
+        let disks = ["c", "d"].map(|name| disk(self.name, &node, name)).concat();
         self.edit("]\n\n[cluster.db]", &format!("{disks}]\n\n[cluster.db]"));
         self.run("replaced on two new disks", &["replace", member, "--auto-approve"]);
-        assert_eq!(self.node_of(member), "worker-4");
     }
 }
 

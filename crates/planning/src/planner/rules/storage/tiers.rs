@@ -151,9 +151,12 @@ pub fn check_classes(input: &PlanInput<'_>) -> Findings {
 }
 
 fn shortage_refusal(supply: &TierVolumes<'_>, input: &PlanInput<'_>, tier: &Tier) -> RefusalDraft {
-    let needed = match supply.needed.len() {
-        1 => "1 member needs".to_owned(),
-        needed => format!("{needed} members need"),
+    let members = supply.needed.iter().filter_map(|claim| input.stack.names.member_of_claim(claim));
+    let needed = match (BTreeSet::from_iter(members).len(), supply.needed.len()) {
+        (1, 1) => "1 member needs a volume".to_owned(),
+        (1, volumes) => format!("1 member needs {volumes} volumes"),
+        (members, volumes) if members == volumes => format!("{members} members need a volume"),
+        (members, volumes) => format!("{members} members need {volumes} volumes"),
     };
     let free = match supply.free.len() {
         0 => "none is available".to_owned(),
@@ -172,7 +175,7 @@ fn shortage_refusal(supply: &TierVolumes<'_>, input: &PlanInput<'_>, tier: &Tier
         let why = "All other volumes in the tier are bound".to_owned();
         (why, (add.to_string(), Vec::new()))
     };
-    RefusalDraft::new(format!("{needed} a volume, but {free}. {why}"), help)
+    RefusalDraft::new(format!("{needed}, but {free}. {why}"), help)
         .with_fixes([add])
         .with_consents(consents)
 }
