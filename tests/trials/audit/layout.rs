@@ -110,8 +110,16 @@ fn audit_members(layout: &ClusterLayout, world: &SimCluster, cluster: &str) -> A
             return Err(format!("has a member that does not exist: {}", member.name));
         }
 
-        let size = claim.and_then(|claim| claim["status"]["capacity"]["storage"].as_str());
-        let sizes = member.capacity_bytes.zip(size.map(expansion::bytes));
+        let further = (2..=8).filter_map(|number| {
+            let name = format!("data{number}-{}", member.name);
+            world.get(&ObjectKey::namespaced(Kind::PersistentVolumeClaim, NAMESPACE, name))
+        });
+        let claims = claim.into_iter().chain(further);
+        let capacities = claims.map(|claim| claim["status"]["capacity"]["storage"].as_str());
+        let capacities: Option<Vec<&str>> = capacities.collect();
+        let size =
+            capacities.into_iter().flatten().map(expansion::bytes).reduce(u64::saturating_add);
+        let sizes = member.capacity_bytes.zip(size);
         if let Some((shown, actual)) = sizes.filter(|(shown, actual)| shown != actual) {
             return Err(format!("has a wrong size: {} has {actual}, not {shown}", member.name));
         }
