@@ -415,6 +415,13 @@ impl Observed {
         Some(state.cluster_id.as_str()).filter(|id| !id.is_empty())
     }
 
+    /// True if the database reports a different cluster ID than the state has. Its member list then
+    /// does not describe this cluster.
+    pub fn has_cluster_id_mismatch(&self, cluster: &str) -> bool {
+        let ids = self.stored_cluster_id(cluster).zip(self.topology(cluster));
+        ids.is_some_and(|(stored, topology)| topology.cluster_id != stored)
+    }
+
     /// True if the cluster may have data, but its database has not responded.
     pub fn has_unread_data(&self, cluster: &str) -> bool {
         // After `adopt`, the state may lack the ID, and only the PVCs show that data exists.

@@ -42,7 +42,6 @@ use tsinfra_model::world::DryRunRequest;
 
 use crate::desired::{Desired, interference_warnings};
 use crate::planner::draft::PlanDraft;
-use crate::planner::facts::databases::database::has_cluster_id_mismatch;
 use crate::planner::facts::databases::{layout_change, regions};
 use crate::planner::facts::membership::deferred_work;
 use crate::planner::facts::objects::scope::{PlanScope, changed_clusters};
@@ -109,7 +108,7 @@ pub fn plan_selection(input: &PlanInput<'_>, selection: &Selection) -> Plan {
 
     // A mistaken command must not take an irreversible step before it is refused.
     let mut request = plan_clusters(input, &scope);
-    request.refusals.retain(|refusal| refusal.rule != Rule::Node);
+    request.refusals.retain(|refusal| refusal.rule != Rule::Unpinned);
     if request.refusals.is_empty() { pins } else { request }
 }
 
@@ -389,7 +388,7 @@ fn select(input: &PlanInput<'_>, full_plan: Plan, scope: &PlanScope<'_>) -> Plan
         // The plan leaves out the refusal of such a cluster, so the apply must not query it either.
         let selected = scope.clusters(input);
         plan.databases.retain(|database| {
-            !has_cluster_id_mismatch(input, &database.cluster)
+            !input.observed.has_cluster_id_mismatch(&database.cluster)
                 || selected.iter().any(|cluster| cluster.name == database.cluster)
         });
         regions::partial::restrict_impacts(input, &mut plan, &moves);

@@ -93,6 +93,10 @@ pub const ANNOTATION_MEMBER: &str = "tsinfra.dev/member-id";
 /// although it has no IDs yet.
 pub const ANNOTATION_REBOUND: &str = "tsinfra.dev/rebound-to";
 
+/// Marks a volume that only the consent `cluster.NAME.delete-volumes` may delete, although it is held
+/// for deletion. The mark of an interrupted destroy must not let a later scale-in delete it.
+pub const LABEL_RETAINED: &str = "tsinfra.dev/retained";
+
 /// Label on the PVC of a permanently lost member that must be replaced. The value is `true`, and
 /// becomes `told-ID` after tsinfra has requested the forced removal of the member with that ID.
 pub const LABEL_FORCE_REMOVED: &str = "tsinfra.dev/given-up";

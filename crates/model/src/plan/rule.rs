@@ -78,8 +78,7 @@ rules! {
     LeavingClaim = "leaving-claim",
     /// A cluster, pool or tier cannot be renamed to the requested name.
     Moved = "moved",
-    /// A local volume refers to a Kubernetes node that does not exist, or a member could start on a
-    /// node that lacks the data of its `hostPath` volume.
+    /// A local volume refers to a Kubernetes node that does not exist.
     Node = "node",
     /// After a change of `user`, members could not write to the files on their volumes.
     Owner = "owner",
@@ -123,6 +122,8 @@ rules! {
     Unapplied = "unapplied",
     /// A replica may be missing rows after an unclean stop.
     UncleanStop = "unclean-stop",
+    /// A member could start on a node that lacks the data of its `hostPath` volume.
+    Unpinned = "unpinned",
     /// The upgrade is not supported, causes downtime, or requires preparation.
     Upgrade = "upgrade",
     /// `tsinfra vacate` cannot move a member off the node.

@@ -72,9 +72,7 @@ impl<'a> ClusterModel<'a> {
         member: &MemberModel<'a>,
     ) -> Option<DataLocation<'a>> {
         // A member on an empty directory can become Ready, even with a new database of its own.
-        let stored_id = observed.stored_cluster_id(self.name);
-        let is_other_database =
-            self.topology.zip(stored_id).is_some_and(|(topology, id)| topology.cluster_id != id);
+        let is_other_database = observed.has_cluster_id_mismatch(self.name);
         let is_listed_as_running = member.listed.is_some_and(|(_, entry)| entry.is_reachable());
         let has_its_data = member.has_ready_pod() && is_listed_as_running && !is_other_database;
 
@@ -86,7 +84,7 @@ impl<'a> ClusterModel<'a> {
             return None;
         }
 
-        let may_have_joined = stored_id.is_some() && !member.is_unlisted();
+        let may_have_joined = observed.stored_cluster_id(self.name).is_some() && !member.is_unlisted();
         (member.has_intact_data() || may_have_joined).then_some(DataLocation::Unknown)
     }
 }

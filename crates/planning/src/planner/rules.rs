@@ -64,7 +64,7 @@ const BEFORE_STEPS: &[Check] = &[
     Check::Stack(tiers::check_classes),
     Check::Stack(tiers::check_volumes),
     Check::Stack(static_volumes::check),
-    Check::Pool(storage::unpinned::defer_new_members),
+    Check::Stack(storage::unpinned::defer_new_members),
     Check::Stack(databases::drills::check),
     Check::Pool(pod_options::check_volume_owner),
     Check::AfterFindings(node_volumes::check),

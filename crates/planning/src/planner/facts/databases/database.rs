@@ -34,15 +34,6 @@ pub fn stored_id<'a>(input: &PlanInput<'a>, cluster: &str) -> Option<&'a str> {
     }
 }
 
-/// Returns whether the database reports a different cluster ID than the state has. If so, its
-/// member list does not describe this cluster.
-pub fn has_cluster_id_mismatch(input: &PlanInput<'_>, cluster: &str) -> bool {
-    let known = inventory_id(input, cluster);
-    known
-        .zip(reported_id(input.observed, cluster))
-        .is_some_and(|(known, reported)| known != reported)
-}
-
 /// Returns the database ID that a PVC is annotated with, if the ID shows that the PVC holds another
 /// database's data.
 pub fn foreign_cluster_id<'a>(input: &PlanInput<'_>, claim: &'a LiveObject) -> Option<&'a str> {

@@ -1,9 +1,10 @@
 //! The PVCs of members, their volumes, and what deleting a PVC does to its data.
 
-use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, LABEL_TIER, ObjectKey};
+use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, LABEL_RETAINED, LABEL_TIER, ObjectKey};
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::actions::volume::{held_claim_uid, is_held};
 use tsinfra_model::plan::operation::Operation;
+use tsinfra_model::stack::addresses::ResourceAddress;
 use tsinfra_model::stack::quantity::Quantity;
 use tsinfra_model::stack::{Reclaim, Stack};
 
@@ -11,9 +12,10 @@ use crate::planner::input::PlanInput;
 
 const ANNOTATION_PROVISIONED_BY: &str = "pv.kubernetes.io/provisioned-by";
 
-/// Marks a volume that only the consent of [`deletion_consent`] may delete, although it is held for
-/// deletion. The mark of an interrupted destroy must not let a later scale-in delete it.
-pub const LABEL_RETAINED: &str = "tsinfra.dev/retained";
+/// The local static provisioner puts this prefix and its node's name into the annotation
+/// (`pkg/controller/controller.go` in kubernetes-sigs/sig-storage-local-static-provisioner at
+/// 6bf77c3c).
+const STATIC_PROVISIONER_PREFIX: &str = "local-volume-provisioner-";
 
 pub enum DeletionEffect<'a> {
     /// The data and the PVC are kept, for the given reason.
@@ -54,7 +56,11 @@ pub fn is_local(input: &PlanInput<'_>, object: &LiveObject) -> bool {
 
 /// The `--consent` address with which `destroy` deletes a cluster's retained volumes.
 pub fn deletion_consent(stack: &Stack, cluster: &str) -> String {
-    format!("{}.delete-volumes", stack.cluster_address(cluster))
+    deletion_consent_for(&stack.cluster_address(cluster))
+}
+
+pub fn deletion_consent_for(cluster: &ResourceAddress) -> String {
+    format!("{cluster}.delete-volumes")
 }
 
 /// True if the user has confirmed that `destroy` deletes the retained volumes of an object's cluster.
@@ -69,10 +75,12 @@ pub fn needs_consent(volume: &LiveObject) -> bool {
     volume.label(LABEL_RETAINED).is_some()
 }
 
-/// False if a PVC has a static volume. Kubernetes cannot delete the data of such a volume.
+/// False if a PVC has a static volume. Kubernetes cannot delete the data of such a volume, and the
+/// local static provisioner re-creates it under the same name, so no step could await its deletion.
 pub fn has_provisioner(input: &PlanInput<'_>, claim: &LiveObject) -> bool {
-    let volume = volume_of(input, claim);
-    volume.is_none_or(|(_, volume)| volume.annotation(ANNOTATION_PROVISIONED_BY).is_some())
+    let Some((_, volume)) = volume_of(input, claim) else { return true };
+    let provisioner = volume.annotation(ANNOTATION_PROVISIONED_BY);
+    provisioner.is_some_and(|name| !name.starts_with(STATIC_PROVISIONER_PREFIX))
 }
 
 /// True if a PVC's volume is deleted whatever its reclaim policy.

@@ -28,7 +28,7 @@ pub fn check(input: &PlanInput<'_>) -> Findings {
     for cluster in &input.model.clusters {
         let name = cluster.name;
         let Some(known) = database::known_id(input, name) else { continue };
-        if database::has_cluster_id_mismatch(input, name) {
+        if input.observed.has_cluster_id_mismatch(name) {
             // The responding database is the wrong one, not the PVCs.
             continue;
         }

@@ -1,6 +1,7 @@
 //! Warns about pods that fit on no Kubernetes node. This is not a refusal, because a cluster
 //! autoscaler may add a node once the pods are Pending.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use tsinfra_model::k8s::scheduling;
@@ -21,6 +22,7 @@ pub fn warn(input: &PlanInput<'_>) -> Findings {
     let mut found = Findings::default();
     let pools = pools_with_new_pods(input.stack, input.desired, input.observed);
     let sets: BTreeSet<_> = pools.iter().map(|pool| pool.set).collect();
+    let used = LazyCell::new(|| requests_by_node(input));
     for pool in input.model.pools().filter(|pool| sets.contains(&pool.stateful_set)) {
         let nodes = input.observed.nodes().map(|(_, node)| node);
         let eligible =
@@ -36,7 +38,7 @@ pub fn warn(input: &PlanInput<'_>) -> Findings {
                 ),
             );
         } else {
-            found.merge(warn_occupied(input, pool));
+            found.merge(warn_occupied(input, pool, &used));
         }
     }
     found.merge(warn_unattended(input));
@@ -45,10 +47,9 @@ pub fn warn(input: &PlanInput<'_>) -> Findings {
 
 /// New members start before old members leave, so a pool migration needs room for both. The pods of
 /// other applications are unknown, so the real room can only be smaller.
-fn warn_occupied(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
+fn warn_occupied(input: &PlanInput<'_>, pool: &PoolModel<'_>, used: &NodeRequests<'_>) -> Findings {
     let mut found = Findings::default();
     let joining = pool.members.iter().filter(|member| member.node.is_none()).count();
-    let used = requests_by_node(input);
     if used.is_empty() {
         return found;
     }
@@ -83,9 +84,12 @@ fn warn_occupied(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
     found
 }
 
-/// Sums the requests of the stack's scheduled members, in millicores and bytes.
-fn requests_by_node<'a>(input: &PlanInput<'a>) -> BTreeMap<&'a str, (u64, u64)> {
-    let mut used: BTreeMap<&str, (u64, u64)> = BTreeMap::new();
+/// The requested millicores and bytes, by node name.
+type NodeRequests<'a> = BTreeMap<&'a str, (u64, u64)>;
+
+/// Sums the requests of the stack's scheduled members.
+fn requests_by_node<'a>(input: &PlanInput<'a>) -> NodeRequests<'a> {
+    let mut used = NodeRequests::new();
 
     for (_, pod) in input.model.rosters().flat_map(|roster| roster.pods()) {
         let Some(node) = pod.as_pod().node_name() else { continue };

@@ -88,7 +88,7 @@ fn check_scale_out_claims(input: &PlanInput<'_>, found: &mut Findings, pool: &Po
         return;
     }
     let current = i64::from(pool.live_size());
-    if database::has_cluster_id_mismatch(input, cluster) {
+    if input.observed.has_cluster_id_mismatch(cluster) {
         return;
     }
     // Control members start without their peers.

@@ -1,6 +1,9 @@
 //! Keeps every step from starting a member away from the data of its `hostPath` volume (safety rule
 //! 26).
 
+use std::cell::LazyCell;
+use std::collections::{BTreeMap, BTreeSet};
+
 use tsinfra_model::diagnosis::affinity::is_unpinned;
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::names;
@@ -10,8 +13,7 @@ use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::step::Action;
 use tsinfra_model::plan::{ChangeOperation, Plan, PlanPurpose};
 
-use crate::model::member::{MemberIntent, MemberWorkload};
-use crate::model::pool::PoolModel;
+use crate::model::member::{MemberIntent, MemberModel, MemberWorkload};
 use crate::model::unpinned::{DataLocation, UnpinnedVolume, can_pods_move};
 use crate::planner::draft::delete_id;
 use crate::planner::findings::{Changes, Findings};
@@ -41,29 +43,34 @@ pub fn pins_first(operation: &Operation) -> bool {
 
 /// Asks for another plan if a new member can bind a volume without a node affinity. Its node is
 /// known only after it has started.
-pub fn defer_new_members(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
+pub fn defer_new_members(input: &PlanInput<'_>) -> Findings {
     let mut found = Findings::default();
-    let mut storage = pool.members.iter().flat_map(|member| &member.storage);
-    let binds_volumes = storage.any(|storage| storage.volume.is_none());
-    if *input.operation != Operation::Apply || !binds_volumes || !can_pods_move(input.observed) {
+    if *input.operation != Operation::Apply || !can_pods_move(input.observed) {
         return found;
     }
 
-    for tier in pool.desired.tiers.iter().filter_map(|tier| input.stack.storage.get(tier)) {
-        let class = input.stack.storage_class(tier);
-        let has_unpinned_volume = input.observed.volumes().any(|(_, live)| {
-            let volume = live.as_volume();
-            volume.class_name() == Some(&class)
-                && volume.claim_uid().is_none()
-                && is_unpinned(&live.value)
-        });
+    let mut classes = BTreeSet::new();
+    for (_, live) in input.observed.volumes() {
+        if live.as_volume().claim_uid().is_none() && is_unpinned(&live.value) {
+            classes.extend(live.as_volume().class_name());
+        }
+    }
 
-        if has_unpinned_volume {
-            let text = format!(
-                "StorageClass `{class}` has hostPath volumes without node affinity. The next plan \
-                 pins each one to the node on which its member starts."
-            );
-            found.defer_for([&pool.stateful_set], text);
+    for pool in input.model.pools() {
+        let mut storage = pool.members.iter().flat_map(|member| &member.storage);
+        if storage.all(|storage| storage.volume.is_some()) {
+            continue;
+        }
+
+        for tier in pool.desired.tiers.iter().filter_map(|tier| input.stack.storage.get(tier)) {
+            let class = input.stack.storage_class(tier);
+            if classes.contains(class.as_str()) {
+                let text = format!(
+                    "StorageClass `{class}` has hostPath volumes without node affinity. The next \
+                     plan pins each one to the node on which its member starts."
+                );
+                found.defer_for([&pool.stateful_set], text);
+            }
         }
     }
     found
@@ -76,11 +83,12 @@ pub fn refuse_starts(input: &PlanInput<'_>, plan: &Plan) -> Findings {
         return found;
     }
 
+    let new_pods = LazyCell::new(|| NewPods::of(plan));
     for cluster in &input.model.clusters {
         for volume in cluster.unpinned_volumes(input.observed) {
             let is_discarded = plan.steps.contains_key(&delete_id(volume.claim))
                 || input.is_declared_lost(&volume.member.key);
-            if !is_discarded && gets_new_pod(plan, &volume) {
+            if !is_discarded && new_pods.includes(volume.member) {
                 refuse(input, &mut found, &volume);
             }
         }
@@ -88,22 +96,49 @@ pub fn refuse_starts(input: &PlanInput<'_>, plan: &Plan) -> Findings {
     found
 }
 
-fn gets_new_pod(plan: &Plan, volume: &UnpinnedVolume<'_, '_>) -> bool {
-    let member = volume.member;
-    let set = names::set_of_pod(&member.key);
-    let is_set = |object: &ObjectKey| set.as_ref() == Some(object);
-    let is_absent = member.pod.is_none() && member.workload != MemberWorkload::Managed;
+/// The steps after which Kubernetes schedules new pods.
+#[derive(Default)]
+struct NewPods<'a> {
+    deleted: BTreeSet<&'a ObjectKey>,
+    /// The highest replica count to which a step scales each StatefulSet.
+    scaled: BTreeMap<&'a ObjectKey, u32>,
+    /// The objects that get their declared manifest.
+    written: BTreeSet<&'a ObjectKey>,
+}
 
-    plan.steps.values().any(|step| match &step.action {
-        Action::Delete { object: pod, .. } | Action::ForceDeletePod { pod, .. } => {
-            *pod == member.key
+impl<'a> NewPods<'a> {
+    fn of(plan: &'a Plan) -> Self {
+        let mut pods = Self::default();
+        for step in plan.steps.values() {
+            match &step.action {
+                Action::Delete { object: pod, .. } | Action::ForceDeletePod { pod, .. } => {
+                    pods.deleted.insert(pod);
+                }
+                Action::Scale { object, to, .. } => {
+                    let highest = pods.scaled.entry(object).or_default();
+                    *highest = (*highest).max(*to);
+                }
+                Action::Create { object, .. } | Action::Update { object, .. } => {
+                    pods.written.insert(object);
+                }
+                _ => {}
+            }
         }
-        Action::Scale { object, to, .. } => is_absent && is_set(object) && *to > member.ordinal,
-        Action::Create { object, .. } | Action::Update { object, .. } => {
-            is_absent && is_set(object) && member.intent == MemberIntent::Wanted
+        pods
+    }
+
+    fn includes(&self, member: &MemberModel<'_>) -> bool {
+        if self.deleted.contains(&member.key) {
+            return true;
         }
-        _ => false,
-    })
+        if member.pod.is_some() || member.workload == MemberWorkload::Managed {
+            return false;
+        }
+
+        let Some(set) = names::set_of_pod(&member.key) else { return false };
+        let is_scaled = self.scaled.get(&set).is_some_and(|replicas| *replicas > member.ordinal);
+        is_scaled || member.intent == MemberIntent::Wanted && self.written.contains(&set)
+    }
 }
 
 fn refuse(input: &PlanInput<'_>, found: &mut Findings, volume: &UnpinnedVolume<'_, '_>) {
@@ -125,7 +160,7 @@ fn refuse(input: &PlanInput<'_>, found: &mut Findings, volume: &UnpinnedVolume<'
             (fixes, help)
         }
     };
-    found.block_with_fixes(&volume.key, Rule::Node, reason, help, fixes);
+    found.block_with_fixes(&volume.key, Rule::Unpinned, reason, help, fixes);
 }
 
 /// Only the pods show where the volumes are mounted, and a stop or a destroy deletes the pods.
@@ -133,19 +168,21 @@ pub fn warn_stopped(input: &PlanInput<'_>, changes: &Changes) -> Findings {
     let mut found = Findings::default();
 
     for cluster in &input.model.clusters {
-        let stops_with_data = |claim: &ObjectKey| match input.operation {
-            Operation::Destroy => {
-                changes.get(claim).is_some_and(|change| change.operation == ChangeOperation::Keep)
+        let is_destroyed = match input.operation {
+            Operation::Destroy => true,
+            Operation::Maintenance { task: Maintenance::Stop(names), .. }
+                if names.contains(cluster.address.name()) =>
+            {
+                false
             }
-            Operation::Maintenance { task: Maintenance::Stop(names), .. } => {
-                names.contains(cluster.address.name())
-            }
-            _ => false,
+            _ => continue,
         };
 
         let mut places = Vec::new();
         for volume in cluster.unpinned_volumes(input.observed) {
-            if stops_with_data(volume.claim)
+            let operation = changes.get(volume.claim).map(|change| change.operation);
+            let keeps_data = !is_destroyed || operation == Some(ChangeOperation::Keep);
+            if keeps_data
                 && let Some(node) = volume.member.node
             {
                 places.push(format!("{} on {node}", volume.key.name));

@@ -20,7 +20,7 @@ use crate::planner::timeouts::JOIN_TIMEOUT_SECONDS;
 /// still declares. Refuses to add a previously removed member that still has its old data.
 pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterModel<'_>) {
     let is_unreachable = database::reported_id(input.observed, cluster.name).is_none();
-    if is_unreachable || database::has_cluster_id_mismatch(input, cluster.name) {
+    if is_unreachable || input.observed.has_cluster_id_mismatch(cluster.name) {
         return;
     }
 

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use tsinfra_model::diagnosis::volume::VolumeCondition;
-use tsinfra_model::k8s::object::{LABEL_CLUSTER, LABEL_POOL, LABEL_TIER, Labels, ObjectKey};
+use tsinfra_model::k8s::object::{LABEL_CLUSTER, LABEL_POOL, LABEL_RETAINED, LABEL_TIER, Labels, ObjectKey};
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::actions::volume::is_held;
 use tsinfra_model::plan::effect::{DeletedData, Effect};
@@ -42,7 +42,7 @@ pub fn retain_volume(
         labels.extend(claim_live.label(name).map(|value| (name.to_owned(), value.to_owned())));
     }
     if claims::has_deletion_consent(input, claim_live) {
-        labels.insert(claims::LABEL_RETAINED.to_owned(), "true".to_owned());
+        labels.insert(LABEL_RETAINED.to_owned(), "true".to_owned());
     }
     let mut expects = vec![Expect::BelongsTo {
         object: volume.clone(),
