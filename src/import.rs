@@ -167,15 +167,19 @@ async fn read_namespace(world: &dyn World, namespace: &str) -> Result<Observed, 
     let classes = classes
         .filter(|class| !class.is_empty())
         .map(|name| ObjectKey::cluster_scoped(Kind::StorageClass, name));
-    let volumes = observed
-        .of_kind(Kind::PersistentVolumeClaim)
-        .filter_map(|(_, claim)| claim.as_claim().volume_name())
-        .map(|name| ObjectKey::cluster_scoped(Kind::PersistentVolume, name));
-    let gets: BTreeSet<ObjectKey> = maps.chain(classes).chain(volumes).collect();
+    let gets: BTreeSet<ObjectKey> = maps.chain(classes).collect();
     let more = world
         .observe(&ReadScope { gets: gets.into_iter().collect(), ..ReadScope::default() })
         .await?;
     observed.objects.extend(more.objects);
+
+    // Only the audit reads the volumes, so an import does not need that permission.
+    let claims = observed.of_kind(Kind::PersistentVolumeClaim);
+    let names = claims.filter_map(|(_, claim)| claim.as_claim().volume_name());
+    let gets = names.map(|name| ObjectKey::cluster_scoped(Kind::PersistentVolume, name)).collect();
+    if let Ok(volumes) = world.observe(&ReadScope { gets, ..ReadScope::default() }).await {
+        observed.objects.extend(volumes.objects);
+    }
     Ok(observed)
 }
 

@@ -57,7 +57,23 @@ impl Audit<'_> {
             observed.objects.volumes_for(&claim).any(|(_, volume)| is_unpinned(&volume.value))
         });
 
-        if has_unpinned_volume {
+        let mut claims = (0..pool.nodes).flat_map(|ordinal| self.stack.names.claims(set, ordinal));
+        let has_unread_volume = claims.any(|claim| {
+            let live = observed.objects.get(&claim);
+            live.is_some_and(|live| live.as_claim().volume_name().is_some())
+                && observed.objects.volumes_for(&claim).next().is_none()
+        });
+
+        if has_unread_volume {
+            self.add(
+                format!(
+                    "tsinfra cannot read the PersistentVolumes of {}, so it has not checked whether \
+                     they are tied to their nodes.",
+                    set.name
+                ),
+                "Grant `get` for persistentvolumes. `plan` and `apply` need that permission too.",
+            );
+        } else if has_unpinned_volume {
             self.add(
                 format!(
                     "The hostPath volumes of {} have no node affinity. Kubernetes can restart a \

@@ -4,7 +4,9 @@ mod refusals;
 
 use proptest::prelude::*;
 use tsinfra::import::Imported;
+use tsinfra::observed::{Observed, ReadScope};
 use tsinfra::plan::step::Action;
+use tsinfra::world::ReadError;
 
 use super::injected_faults::within;
 use super::missing_volumes::changed;
@@ -237,4 +239,32 @@ proptest! {
         let service = imported.clusters["tdengine"].inherited.services.values().next().unwrap();
         prop_assert_eq!(&service.annotations["contact"], &text);
     }
+}
+
+struct WithoutVolumes(Sandbox);
+
+#[async_trait::async_trait(?Send)]
+impl World for WithoutVolumes {
+    tsinfra::delegate_world!(me => me.0;
+        target, preview, perform, access_data, save_inventory, delete_inventory, compare_and_swap, timestamp, wait_for_change, elapsed);
+
+    async fn observe(&self, scope: &ReadScope) -> Result<Observed, ReadError> {
+        if scope.gets.iter().any(|key| key.kind == Kind::PersistentVolume) {
+            return Err(ReadError { operation: "get".to_owned(), cause: "forbidden".to_owned() });
+        }
+        self.0.observe(scope).await
+    }
+}
+
+#[test]
+fn import_needs_no_permission_for_volumes() {
+    let world = WithoutVolumes(installed(layout("tdengine-chart")));
+    let limited = block_on(tsinfra::import::import(&world, &REQUEST)).unwrap();
+    let full = layouts::import(&world.0, &REQUEST).unwrap();
+
+    let is_unchecked = |imported: &Imported| {
+        imported.findings.iter().any(|it| it.problem.contains("cannot read the PersistentVolumes"))
+    };
+    assert!(is_unchecked(&limited) && !is_unchecked(&full));
+    assert_eq!(limited.text, full.text);
 }
