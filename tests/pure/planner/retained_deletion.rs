@@ -59,3 +59,20 @@ fn partial_plan_cannot_begin_the_deletion() {
     let plan = block_on(survey::plan_selection(&world, &request, &selection)).unwrap();
     assert_eq!(Vec::from_iter(plan.refusals.iter().map(|it| it.rule)), [Rule::Reclaim]);
 }
+
+/// That provisioner wipes a released volume, and creates it again under the same name.
+#[test]
+fn volume_of_the_local_static_provisioner_is_not_deleted() {
+    let (world, wanted) = (sandbox(), retaining(DELETING));
+    apply_all(&world, &wanted);
+    assert_eq!(plan_for(&world, &wanted, PlanPurpose::Destroy, &consents()).refusals, []);
+
+    let volume = &world.snapshot().keys_of(Kind::PersistentVolume)[0];
+    let annotations = serde_json::json!({ "metadata": { "annotations": {
+        "pv.kubernetes.io/provisioned-by": "local-volume-provisioner-worker-1",
+    } } });
+    injected_faults::edit(&world, "provisioner", volume, annotations);
+
+    let plan = plan_for(&world, &wanted, PlanPurpose::Destroy, &consents());
+    assert_eq!(Vec::from_iter(plan.refusals.iter().map(|it| it.rule)), [Rule::Reclaim]);
+}
