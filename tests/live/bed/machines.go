@@ -74,12 +74,14 @@ func (g *machines) isReady(ctx context.Context, name string) error {
 }
 
 // obey runs one command: `on NAME`, `off NAME` (all processes are killed, the disk stays), `proxy NAME` (starts kube-proxy),
-// `wipe NAME` (empties the disk of a node that is off) or `load FILE` (imports an image archive on every node).
+// `wipe NAME` (empties the disk of a node that is off), `rename NAME NEW` (renames a node that is off) or `load FILE` (imports
+// an image archive on every node).
 func (g *machines) obey(ctx context.Context, line string) error {
 	verb, name, _ := strings.Cut(line, " ")
 	if verb == "load" {
 		return g.load(ctx, name)
 	}
+	name, newName, _ := strings.Cut(name, " ")
 	machine := g.all[name]
 	if machine == nil {
 		return fmt.Errorf("there is no machine %q", name)
@@ -96,8 +98,27 @@ func (g *machines) obey(ctx context.Context, line string) error {
 			return fmt.Errorf("%s runs", name)
 		}
 		return os.RemoveAll(machine.disk)
+	case "rename":
+		return g.rename(machine, newName)
 	}
-	return fmt.Errorf("unknown command %q: use on, off, proxy, wipe or load", verb)
+	return fmt.Errorf("unknown command %q: use on, off, proxy, wipe, rename or load", verb)
+}
+
+// rename keeps the disk and the address of a machine. Its kubelet registers a new Node at the next start.
+func (g *machines) rename(machine *machine, name string) error {
+	if !machine.hasEnded() {
+		return fmt.Errorf("%s runs", machine.name)
+	}
+	if name == "" || g.all[name] != nil {
+		return fmt.Errorf("%q is not a new name", name)
+	}
+	if err := os.Rename(machine.disk, g.plane.file(name)); err != nil {
+		return err
+	}
+	delete(g.all, machine.name)
+	machine.name, machine.disk = name, g.plane.file(name)
+	g.all[name] = machine
+	return nil
 }
 
 func (g *machines) load(ctx context.Context, archive string) error {
