@@ -40,7 +40,7 @@ pub use replication::{LagSource, Replication, Setting, UNCLEAN_STOP};
 pub use settings::{DiskReserve, EngineSettings, InvalidSetting, ReserveSize, SettingProblem};
 pub use stack_keys::{CountKey, CountKind, DatabaseKeys, EngineCount, OptionConflict};
 pub use topology_queries::{Outage, OutageCause, ResponseError, TopologyQueries};
-pub use workloads::{RegionBuffers, StopDelay, Workloads};
+pub use workloads::{DataMarks, DataOwner, RegionBuffers, StopDelay, Workloads};
 
 pub use crate::topology::{
     Login, MemberState, ObservedDatabase, Topology, TopologyMember, TopologyPart, Voter, host,

@@ -1,6 +1,7 @@
 //! The Apache IoTDB engine: workloads, the REST protocol, cluster operations and a simulator.
 
 pub mod separate_volumes;
+mod data_marks;
 mod backup;
 pub mod compute;
 pub mod databases;
@@ -29,9 +30,9 @@ use std::collections::BTreeMap;
 use crate::cluster::{ClusterSpec, PoolSpec, Role, VolumeContent};
 use crate::database_change::DatabaseChange;
 use crate::engine::{
-    Bootstrap, Engine, EngineInfo, HasEngineInfo, HttpRequest, LoginCacheSetting,
-    MembershipChanges, Protocol, RegionBuffers, Request, ResponseError, Topology, TopologyQueries,
-    Unsupported, Workloads, check_no_colon,
+    Bootstrap, DataMarks, DataOwner, Engine, EngineInfo, HasEngineInfo, HttpRequest,
+    LoginCacheSetting, MembershipChanges, Protocol, RegionBuffers, Request, ResponseError,
+    Topology, TopologyQueries, Unsupported, Workloads, check_no_colon,
 };
 use crate::placement::replica_map::ReplicaMap;
 use crate::statement::{Answer, SqlDialect, Statement};
@@ -65,6 +66,10 @@ impl Workloads for Iotdb {
         let mut workload = workload::workload(cluster, pool);
         workload::add_mqtt(&mut workload, cluster, pool);
         workload
+    }
+
+    fn data_marks(&self, member: &DataOwner<'_>) -> DataMarks {
+        data_marks::of(member)
     }
 
     fn has_release_default(&self, name: &str) -> bool {

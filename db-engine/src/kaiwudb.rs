@@ -34,8 +34,9 @@ use std::sync::LazyLock;
 use crate::cluster::{ClusterSpec, KaiwudbVariant, PoolSpec, Role, ScaleOut, VolumeContent};
 use crate::database_change::DatabaseChange;
 use crate::engine::{
-    Bootstrap, DiagnosisStep, Engine, EngineInfo, HasEngineInfo, MembershipChanges, Movement,
-    Protocol, Request, ResponseError, Topology, TopologyQueries, Unsupported, Workloads,
+    Bootstrap, DataMarks, DataOwner, DiagnosisStep, Engine, EngineInfo, HasEngineInfo,
+    MembershipChanges, Movement, Protocol, Request, ResponseError, Topology, TopologyQueries,
+    Unsupported, Workloads,
 };
 use crate::kaiwudb::dialect::KaiwudbDialect;
 use crate::placement::layout::InvalidGroup;
@@ -113,6 +114,15 @@ impl Workloads for Kaiwudb {
 
     fn workload(&self, cluster: &ClusterSpec, pool: &PoolSpec) -> Workload {
         workload::workload(self.dialect, cluster, pool)
+    }
+
+    /// A store has its IDs inside the key-value engine. Only its address is in a plain file
+    /// (`listenerInfo` in `kwbase/pkg/server/server.go`, KWDB/KWDB at bf72e1aab).
+    fn data_marks(&self, member: &DataOwner<'_>) -> DataMarks {
+        DataMarks {
+            files: vec!["*.advertise-addr".to_owned()],
+            words: vec![format!("{}:{}", member.address, workload::PORT)],
+        }
     }
 
     fn min_memory_bytes(&self, _: Role) -> u64 {

@@ -33,9 +33,9 @@ use std::collections::BTreeMap;
 use crate::cluster::{ClusterSpec, PoolSpec, Role, VolumeContent};
 use crate::database_change::DatabaseChange;
 use crate::engine::{
-    Bootstrap, Engine, EngineInfo, HasEngineInfo, HttpRequest, MemberState, MembershipChanges,
-    OutageCause, Protocol, Request, ResponseError, StopDelay, Topology, TopologyQueries,
-    Unsupported, Voter, Workloads, check_no_colon,
+    Bootstrap, DataMarks, DataOwner, Engine, EngineInfo, HasEngineInfo, HttpRequest, MemberState,
+    MembershipChanges, OutageCause, Protocol, Request, ResponseError, StopDelay, Topology,
+    TopologyQueries, Unsupported, Voter, Workloads, check_no_colon,
 };
 use crate::placement::replica_map::ReplicaMap;
 use crate::statement::{Answer, Statement};
@@ -77,6 +77,12 @@ impl Workloads for Tdengine {
 
     fn workload(&self, cluster: &ClusterSpec, pool: &PoolSpec) -> Workload {
         workload::workload(cluster, pool)
+    }
+
+    fn data_marks(&self, member: &DataOwner<'_>) -> DataMarks {
+        let mut words = vec![format!("\"dnodeId\":{}", member.id)];
+        words.extend(member.cluster_id.map(|id| format!("\"clusterId\":\"{id}\"")));
+        DataMarks { files: vec!["dnode/dnode.json".to_owned()], words }
     }
 
     fn buffer_bytes(&self, cluster: &ClusterSpec, topology: Option<&Topology>) -> u64 {

@@ -18,6 +18,9 @@ pub const ZONE_VARIABLE: &str = "POD_ZONE";
 /// The environment variable with the name of a member's Kubernetes node.
 pub const NODE_VARIABLE: &str = "TSINFRA_NODE";
 
+/// The start of a locality that names a member's Kubernetes node.
+pub const NODE_LOCALITY: &str = "node=";
+
 /// The environment variable with the words `NODE=ZONE`, for a member whose pod has no zone label.
 pub const NODE_ZONES_VARIABLE: &str = "TSINFRA_NODE_ZONES";
 

@@ -36,6 +36,8 @@ const CONSENTS: &[ConsentHelp] = &[
     apply("PersistentVolume/NAME: wipe a released volume", &["replace", "vacate"]),
     apply("cluster.NAME.rebind: reuse the volumes of a deleted namespace", &[]),
     apply("cluster.NAME.start-empty: ignore those volumes", &[]),
+    apply("cluster.NAME.same-disk.POD=NODE: bind a member to its disk on another node", &[]),
+    apply("cluster.NAME.move.POD: copy a member's data to a spare volume", &[]),
     apply("Pod/NAMESPACE/NAME: replace a failed member", &[]),
     apply("cluster.NAME.database.NAME: lose a failed member's only replicas", &["replace"]),
     apply("cluster.NAME.database.NAME.keep: shorten the retention period", &["drill"]),

@@ -10,6 +10,7 @@ mod bed;
 mod harness;
 mod clients;
 mod connect;
+mod directory_copy;
 mod eject;
 mod endpoint;
 mod faults;

@@ -42,6 +42,7 @@ mod sequential_drains;
 mod locked;
 mod lost;
 mod maintenance;
+mod member_moves;
 mod region_migration;
 mod injected_faults;
 mod missing_volumes;

@@ -13,6 +13,7 @@ mod history;
 mod host_paths;
 mod impact;
 mod layout;
+mod machines;
 mod records;
 mod recovery;
 mod reported;
@@ -137,6 +138,18 @@ fn members_stay_with_their_host_paths() {
 #[ignore = ".ci/explore fast"]
 fn host_path_histories_have_no_false_statement() {
     audit_new(Mix::HOST_PATHS);
+}
+
+#[test]
+#[ignore = ".ci/run fast"]
+fn members_follow_their_machines() {
+    audit(generated(0..20), Mix::MACHINES);
+}
+
+#[test]
+#[ignore = ".ci/explore fast"]
+fn machine_histories_have_no_false_statement() {
+    audit_new(Mix::MACHINES);
 }
 
 #[test]

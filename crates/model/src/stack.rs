@@ -336,6 +336,9 @@ pub struct Pool {
     pub bounds: ResourceBounds,
     /// The policy for redistributing existing data to new members.
     pub scale_out: ScaleOut,
+    /// True if a Kubernetes node may run several members, whatever the cluster's `spread`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub share_nodes: bool,
     pub settings: BTreeMap<String, String>,
     pub secret_settings: BTreeMap<String, SecretKey>,
     /// The pod options, merged with the cluster's.
@@ -513,6 +516,11 @@ impl Pool {
 }
 
 impl Cluster {
+    /// True if each member of a pool needs its own Kubernetes node.
+    pub fn separates_members(&self, pool: &Pool) -> bool {
+        self.spread == Some(Spread::Node) && !pool.share_nodes
+    }
+
     /// The number of copies of a database's data.
     pub fn replicas_of(&self, database: &DatabaseSpec) -> u32 {
         match driver(self.engine).info().database_keys.replicas {

@@ -7,6 +7,7 @@ pub mod checked;
 pub mod disks;
 mod ejected;
 mod lost_data;
+mod moves;
 mod nodes;
 mod placement;
 mod problem;
@@ -120,7 +121,8 @@ pub fn next(
     }
 
     let for_problem = ProblemAdvisor { survey, plan, invocation, now }.next();
-    let for_problem = lost_data::with_restore(survey, invocation, for_problem);
+    let for_move = plan.and_then(|plan| moves::next(survey, plan, invocation));
+    let for_problem = for_move.or_else(|| lost_data::with_restore(survey, invocation, for_problem));
     if let Some(lock) = lock {
         // Repeating the command does not help while its plan is refused.
         let is_refused = plan.is_some_and(|plan| !plan.refusals.is_empty());

@@ -15,6 +15,7 @@ pub mod pending_restart;
 pub mod pod;
 mod postponed_upgrade;
 pub mod preparation;
+pub mod directory_copy;
 pub mod protection;
 pub mod rbac;
 pub mod scope;
@@ -22,6 +23,7 @@ pub mod secret_settings;
 pub mod services;
 pub mod spread;
 pub mod stateful_set;
+pub mod volume_names;
 pub mod storage;
 pub mod unattended;
 
@@ -38,6 +40,7 @@ use self::model::PoolInput;
 pub use self::model::{Desired, DesiredCluster, DesiredPool};
 pub use self::object::DesiredObject;
 use self::storage::TierHosts;
+use self::volume_names::VolumeNames;
 
 /// Translates a stack into its desired objects. `observed` is needed for tiers that select nodes by
 /// label, and to preserve live values whose change would restart members needlessly.
@@ -49,8 +52,9 @@ pub fn build(stack: &Stack, observed: &Observed) -> Desired {
     objects.insert(ObjectKey::cluster_scoped(Kind::Namespace, &stack.namespace), namespace(stack));
     let mut foreign_classes = BTreeMap::new();
     let mut tiers: BTreeMap<String, BTreeSet<ObjectKey>> = BTreeMap::new();
+    let volume_names = VolumeNames::new(observed);
     for tier in stack.storage.values() {
-        for (key, object) in storage::objects(stack, tier, observed) {
+        for (key, object) in storage::objects(stack, tier, observed, &volume_names) {
             tiers.entry(tier.name.clone()).or_default().insert(key.clone());
             objects.insert(key, object);
         }

@@ -5,7 +5,8 @@
 //!
 //! 1. If the stack must first take over its objects, the plan does only that.
 //! 2. If running members have `hostPath` volumes without a node affinity, the plan only pins them.
-//! 3. A cluster whose database needs a recovery gets only that recovery.
+//! 3. A cluster whose database needs a recovery, or whose members move to other local volumes, gets
+//!    only that work.
 //! 4. The other clusters get the request (`plan_request`). The operation adds its steps, the
 //!    safeguards go before them, and the rules review the whole draft. For an apply or a destroy,
 //!    `finish` then reduces the draft to the selection, and checks what remains.
@@ -60,7 +61,7 @@ use crate::planner::rules::membership::{
 use crate::planner::rules::objects::{
     admission, claim_admission, consent, job_images, omissions, partial_plans, renamed, warnings,
 };
-use crate::planner::rules::storage::{retained_deletion, unpinned};
+use crate::planner::rules::storage::{member_moves, retained_deletion, unpinned};
 use crate::planner::steps::ownership::{adopt, take_over};
 use crate::planner::steps::rebalance::place_databases;
 use crate::planner::steps::storage::pin_volumes;
@@ -178,12 +179,13 @@ fn plan_recovery(
 ) -> Option<Plan> {
     let mut draft = PlanDraft::new(input);
     draft.inventory = inventory;
-    phases::recovery::steps(input, &mut draft, &scope.clusters(input));
+    phases::recovery::steps(input, &mut draft, scope);
     if draft.recovering.is_empty() {
         return None;
     }
     draft.findings.has_follow_up = true;
     draft.findings.merge(shape::check_identity(input));
+    draft.findings.merge(member_moves::report(input));
     draft.findings.refusals.retain(|refusal| scope.concerns(refusal));
     // A targeted pool depends on the recovery of its whole cluster, so only the excludes apply.
     let excludes = Selection { excludes: scope.selection.excludes.clone(), ..Selection::default() };
@@ -337,6 +339,7 @@ fn finish(input: &PlanInput<'_>, mut draft: PlanDraft, scope: &PlanScope<'_>) ->
     plan.refusals.extend(partial_plans::check(input, &plan, scope).refusals);
     plan.refusals.extend(partial_plans::refuse_deferred_scale_in(input, &plan, scope).refusals);
     plan.refusals.extend(retained_deletion::refuse_partial_selection(input, &plan).refusals);
+    plan.refusals.extend(member_moves::refuse_taken_destinations(input, &plan).refusals);
     let mut plan = seal(input, plan, scope.selection);
     if plan.selection.is_none() {
         plan.is_state_outdated =

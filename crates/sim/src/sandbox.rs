@@ -43,6 +43,7 @@ mod certificates;
 pub(crate) mod databases;
 mod deleted_databases;
 mod directories;
+pub(crate) mod directory_copy;
 mod backups;
 mod prerequisites;
 mod from_observed;
@@ -425,6 +426,11 @@ impl World for Sandbox {
             Action::Pin { volume: key, uid, claim, hostname } => {
                 patch_with(cluster, key, |live| volume::pin_patch(key, live, uid, claim, hostname))
             }
+            Action::Unbind { volume: key, uid, claim } => {
+                requests::delete(cluster, key, |live| volume::check_unbind(key, live, uid, claim))?;
+                cluster.force_delete(key);
+                Ok(())
+            }
             Action::Reserve { volume: key, uid, claim } => {
                 patch_with(cluster, key, |live| volume::reserve_patch(key, live, uid, claim))
             }
@@ -444,8 +450,8 @@ impl World for Sandbox {
                 users::execute(cluster, database, statement)
                     .unwrap_or_else(|| databases::execute(cluster, database, member, statement))
             }
-            Action::ResumeJob { job: key, labels } => {
-                patch_with(cluster, key, |live| job::resume_patch(key, live, labels))
+            Action::ResumeJob { job: key, labels, peer } => {
+                patch_with(cluster, key, |live| job::resume_patch(key, live, labels, peer.as_ref()))
             }
             Action::DeleteCompletedJob { job, labels } => {
                 requests::delete(cluster, job, |live| job::completed_uid(job, live, labels))

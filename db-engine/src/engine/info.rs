@@ -88,9 +88,9 @@ pub struct EngineInfo {
     pub liveness_probe: Statement,
 
     pub bootstrap: BootstrapMethod,
-    /// The start of the command-line argument that passes a member's zone, if the database places
-    /// replicas by zone.
-    pub zone_argument: Option<&'static str>,
+    /// The start of the command-line argument that passes a member's zone or node as `KEY=VALUE`,
+    /// if the database spreads its replicas over these values.
+    pub locality_argument: Option<&'static str>,
     /// True if a pool of control members (metadata voters) can be scaled in.
     pub can_remove_voters: bool,
 

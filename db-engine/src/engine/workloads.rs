@@ -25,6 +25,9 @@ pub trait Workloads {
     /// environment variables named by `setting_variable`, unless statements set them.
     fn workload(&self, cluster: &ClusterSpec, pool: &PoolSpec) -> Workload;
 
+    /// Describes what identifies a member in its data directory.
+    fn data_marks(&self, member: &DataOwner<'_>) -> DataMarks;
+
     /// True if tsinfra itself has added, changed or removed this environment variable since
     /// revision 1 of its pod template. A difference in such a variable does not restart an existing
     /// member.
@@ -67,6 +70,25 @@ pub trait Workloads {
     fn stop_delay(&self, _script: &str) -> StopDelay {
         StopDelay::StableLeader
     }
+}
+
+/// A member that has joined its database.
+pub struct DataOwner<'a> {
+    pub role: Role,
+    pub address: &'a str,
+    pub id: i64,
+    pub cluster_id: Option<&'a str>,
+    /// The cluster's settings, overridden by the pool's.
+    pub settings: &'a BTreeMap<String, String>,
+}
+
+/// The evidence that a data directory belongs to one member: one of `files` contains all `words`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DataMarks {
+    /// Shell patterns, relative to the member's first persistent directory.
+    pub files: Vec<String>,
+    /// A word ends at a newline, a comma or a brace. Other whitespace is ignored.
+    pub words: Vec<String>,
 }
 
 /// How long a stopping pod, and so its DNS name, outlives the database process.

@@ -97,7 +97,7 @@ pub(super) static INFO: LazyLock<EngineInfo> = LazyLock::new(|| EngineInfo {
     majority_probe: Statement::read(queries::CLUSTER.text),
     liveness_probe: Statement::read(queries::CLUSTER.text),
     bootstrap: BootstrapMethod::MovableSeed { seed_variable: "cn_seed_config_node" },
-    zone_argument: None,
+    locality_argument: None,
     can_remove_voters: true,
     restart_command: None,
     leader_needs_all_names: false,

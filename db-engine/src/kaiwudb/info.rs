@@ -88,7 +88,7 @@ pub(super) fn for_dialect(dialect: &'static KaiwudbDialect) -> EngineInfo {
             statement: Statement { recipient: Recipient::Subject, ..Statement::change(INIT) },
             join_argument: "--join=",
         },
-        zone_argument: Some("--locality=zone="),
+        locality_argument: Some("--locality="),
         // Nodes join through the first members of the mixed pool.
         can_remove_voters: false,
         restart_command: None,

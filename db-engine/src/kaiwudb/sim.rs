@@ -64,7 +64,7 @@ pub struct KaiwudbSim {
     /// The addresses of processes with the compute locality.
     #[serde(rename = "computing", default)]
     compute_nodes: BTreeSet<String>,
-    /// The zone in the `--locality` of each process that has one, by address.
+    /// The zone in the `--locality` of each process that has one, or `node=NAME`, by address.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     zones: BTreeMap<String, String>,
     /// The pool in the `--attrs` of each process that has one, by address.

@@ -123,7 +123,7 @@ pub(super) static INFO: LazyLock<EngineInfo> = LazyLock::new(|| EngineInfo {
         seed_variable: workload::FIRST_ENDPOINT,
         cluster_id_variable: workload::CLUSTER_ID,
     },
-    zone_argument: None,
+    locality_argument: None,
     can_remove_voters: false,
     restart_command: Some(lifecycle::restart_command()),
     leader_needs_all_names: true,

@@ -13,7 +13,7 @@ use remove::{delete_finished_job, discard_pods, remove_pod, stop_foreign_pod};
 use serde_json::Value;
 use update::Update;
 
-use crate::k8s::object::Kind;
+use crate::k8s::object::{Kind, ObjectKey};
 use crate::live::client::request::ApiClient;
 use crate::live::database;
 use crate::live::exec::exec;
@@ -72,6 +72,7 @@ pub(crate) async fn perform(
             let compute_patch = |live: &Value| volume::pin_patch(key, live, uid, claim, hostname);
             merge_patch(api, "pinning", key, IfMissing::Stale, &compute_patch).await
         }
+        Action::Unbind { volume, uid, claim } => unbind(api, volume, uid, claim).await,
         Action::Reserve { volume: key, uid, claim } => {
             let compute_patch = |live: &Value| volume::reserve_patch(key, live, uid, claim);
             merge_patch(api, "reserving", key, IfMissing::Stale, &compute_patch).await
@@ -87,8 +88,8 @@ pub(crate) async fn perform(
         Action::Execute { member, database, statement } => {
             return database::execute(api, database, &member.name, statement).await.map(Some);
         }
-        Action::ResumeJob { job: key, labels } => {
-            let compute_patch = |live: &Value| job::resume_patch(key, live, labels);
+        Action::ResumeJob { job: key, labels, peer } => {
+            let compute_patch = |live: &Value| job::resume_patch(key, live, labels, peer.as_ref());
             merge_patch(api, "starting", key, IfMissing::Stale, &compute_patch).await
         }
         Action::DeleteCompletedJob { job, labels } => delete_finished_job(api, job, labels).await,
@@ -114,6 +115,21 @@ pub(crate) async fn perform(
         Action::Backup(_) | Action::Await => Ok(()),
     };
     performed.map(|()| None)
+}
+
+async fn unbind(
+    api: &ApiClient,
+    key: &ObjectKey,
+    uid: &str,
+    claim: &str,
+) -> Result<(), WriteError> {
+    // The first request only reads, because a deletion has no precondition for the reclaim policy.
+    let check = |live: &Value| volume::check_unbind(key, live, uid, claim).map(|()| None);
+    merge_patch(api, "deleting", key, IfMissing::Succeed, &check).await?;
+    remove(api, key, uid, GracePeriod::Default).await?;
+
+    let compute_patch = |live: &Value| volume::unbind_patch(key, live, uid, claim);
+    merge_patch(api, "deleting", key, IfMissing::Succeed, &compute_patch).await
 }
 
 /// Queries the database for its member IDs, and annotates each member's PVCs with the ID. Does

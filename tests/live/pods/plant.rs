@@ -9,6 +9,7 @@ mod days_left;
 mod fixes;
 mod import;
 mod lifecycle;
+mod machines;
 mod rest_front;
 mod restart_speed;
 mod saved_scale_out;
@@ -420,7 +421,7 @@ impl PodFixture {
         pod.text("/spec/nodeName").expect("the pod is scheduled").to_owned()
     }
 
-    /// `command` is `on`, `off` or `wipe`, followed by the node's name.
+    /// `command` is `on`, `off`, `wipe` or `rename`, followed by the node's name.
     pub(crate) fn power(&self, command: &str) {
         if let Err(reason) = self.bed.send_command(command) {
             panic!("{}: {reason}", self.name);

@@ -51,6 +51,7 @@ fn assert_needed(plan: &Plan, world: &MonitoredWorld) {
             Action::Delete { object, .. }
             | Action::DeleteEmptySet { object, .. }
             | Action::Hold { volume: object, .. }
+            | Action::Unbind { volume: object, .. }
             | Action::Purge { volume: object, .. } => panic!("{object} is deleted"),
             Action::ResumeJob { .. } | Action::DeleteCompletedJob { .. } => {}
             Action::Relabel { object, .. } | Action::TakeOver { object, .. } => {

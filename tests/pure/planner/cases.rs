@@ -171,6 +171,12 @@ const CASES: &[Case] = &[
     case("vgroups-move").setup(load_eight_vgroups).extra_goldens(&["plan.json"]),
     case("vgroups-split-refused"),
     case("vgroups-split").setup(load_two_large_vgroups),
+    case("machine-replaced").setup(load_small_year_of_data).extra_goldens(&["plan.json"]),
+    case("node-renamed").setup(member_moves::rename_first_node),
+    case("node-renamed-consented").setup(member_moves::rename_first_node).consents(&[
+        "cluster.history.same-disk.history-config-0=worker-4",
+        "cluster.history.same-disk.history-data-0=worker-4",
+    ]),
     case("member-lost").setup(delete_iotdb_host),
     case("replace").setup(delete_iotdb_host).consents(&LOST).extra_goldens(&["plan.json"]),
     case("replace-with-one-more").setup(delete_iotdb_host).consents(&LOST),

@@ -438,6 +438,7 @@ fn every_action_has_its_preconditions() {
             // `ResumeJob` uses a Job that the same plan creates, so there is no earlier state to check. The writing actions read
             // their target at write time.
             Action::ResumeJob { .. }
+            | Action::Unbind { .. }
             | Action::DeleteCompletedJob { .. }
             | Action::Identify { .. }
             | Action::Restart { .. }

@@ -87,8 +87,9 @@ fn non_empty_directory_is_refused() {
         let outcome = run(&world, &plan(&world, &stack));
         let expected = "refused: cannot use /mnt/iotdb/data on worker-3 for a volume: it is not empty: it holds system. \
              Fix the directory on that node, then plan again. If the directory does not exist, run \
-             `mkdir -p /mnt/iotdb/data`. If the directory is not empty, use a different directory, or wipe this one \
-             if its data is no longer needed. To skip this check, remove `prepare` from the tier";
+             `mkdir -p /mnt/iotdb/data`. If the directory is not empty, use a different directory. If it is the disk \
+             of a member whose node was renamed, remove that member's old volume from the stack, and pass the \
+             `--consent` that the plan prints";
         assert_eq!(failures(&outcome), [expected]);
         let key = ObjectKey::cluster_scoped(Kind::PersistentVolume, "plant-ssd-worker-3-a47263c1");
         assert_eq!(world.snapshot().get(&key), None);

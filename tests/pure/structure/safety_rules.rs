@@ -245,10 +245,12 @@ const RULES: &[Rule] = &[
         ("batches", &["backup_batches::batches_are_bounded_and_have_each_file_once_in_the_order_of_loading",
             "backups::a_killed_restore_of_large_regions_continues_with_its_next_batch"]),
     ], &[]),
-    Rule(26, "No step starts a member away from the data of its `hostPath` volume.", &[
+    Rule(26, "No step starts a member away from its data, on a `hostPath` volume or in a move.", &[
         ("pins precede the request", &["reported::host_paths::restart_keeps_every_member_on_its_node",
             "reported::host_paths::vacate_does_not_leave_the_data_behind"]),
-        ("refusal `node`", &["reported::host_paths::member_that_is_down_starts_only_after_its_volume_is_pinned"]),
+        ("refusal `unpinned`", &["reported::host_paths::member_that_is_down_starts_only_after_its_volume_is_pinned"]),
+        ("a Job checks a confirmed disk", &["member_moves::wrong_disk_changes_no_volume"]),
+        ("the old directory stays released", &["member_moves::reverted_edit_starts_no_member_on_outdated_files"]),
     ], &[]),
 ];
 

@@ -8,6 +8,7 @@ use tsinfra::sandbox::SimCluster;
 use super::choices::{Choices, StoredHistory};
 use super::dice::Dice;
 use super::failures::Failure;
+use super::machines::{self, MachineChange};
 use super::recovery::Engineer;
 use super::site::{Audit, Command, Site};
 use super::stacks;
@@ -22,8 +23,16 @@ pub(super) struct Mix {
     failures_per_round: &'static [u32],
     /// One stack in this many places its databases on pools.
     placed_one_in: usize,
-    /// True if the pools use `hostPath` volumes, which may not be pinned yet.
-    has_host_paths: bool,
+    volumes: Volumes,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Volumes {
+    Any,
+    /// The pools use `hostPath` volumes, which may not be pinned yet.
+    HostPaths,
+    /// The pools use local tiers, whose nodes are replaced or renamed.
+    Local,
 }
 
 impl Mix {
@@ -31,7 +40,7 @@ impl Mix {
         clusters: &[1, 1, 2, 2, 2, 3],
         failures_per_round: &[0, 0, 1, 1, 2],
         placed_one_in: 8,
-        has_host_paths: false,
+        volumes: Volumes::Any,
     };
     /// All failures and edits meet in one cluster, where they can block each other's fixes.
     pub(super) const DENSE: Self =
@@ -42,13 +51,20 @@ impl Mix {
     pub(super) const HOST_PATHS: Self = Self {
         clusters: &[1],
         failures_per_round: &[0, 0, 1],
-        has_host_paths: true,
+        volumes: Volumes::HostPaths,
         ..Self::BROAD
     };
+    pub(super) const MACHINES: Self = Self { volumes: Volumes::Local, ..Self::HOST_PATHS };
 
     pub(super) fn stack(self, dice: &mut Dice) -> serde_json::Value {
-        if self.has_host_paths {
-            return host_paths::with_tier(stacks::random(dice, 1));
+        match self.volumes {
+            Volumes::HostPaths => return host_paths::with_tier(stacks::random(dice, 1)),
+            Volumes::Local => {
+                let document =
+                    if dice.one_in(6) { stacks::one_node(dice) } else { stacks::random(dice, 1) };
+                return machines::with_local_tiers(dice, document);
+            }
+            Volumes::Any => {}
         }
 
         let is_placed = dice.one_in(self.placed_one_in);
@@ -91,7 +107,7 @@ fn rounds(choices: &mut Choices, site: &mut Site, mix: Mix) -> Audit {
         site.document = unplaced;
     }
 
-    if mix.has_host_paths && !choices.next(|dice| dice.one_in(4)) {
+    if mix.volumes == Volumes::HostPaths && !choices.next(|dice| dice.one_in(4)) {
         site.unpin_volumes();
     }
 
@@ -100,6 +116,13 @@ fn rounds(choices: &mut Choices, site: &mut Site, mix: Mix) -> Audit {
     let mut has_lost_data = false;
     let mut versions = Vec::new();
     for _ in 0..ROUNDS {
+        if mix.volumes == Volumes::Local
+            && let Some(change) = choices.next(|dice| MachineChange::random(dice, site))
+        {
+            change.perform(site);
+            versions.iter_mut().for_each(|version| change.edit(version));
+        }
+
         let declared = site.document.clone();
         let before = site.sandbox.snapshot();
         for _ in 0..choices.next(|dice| *dice.pick(mix.failures_per_round)) {
@@ -118,7 +141,11 @@ fn rounds(choices: &mut Choices, site: &mut Site, mix: Mix) -> Audit {
         site.audit_tolerance()?;
         site.audit_volumes(&before)?;
 
-        let command = choices.next(|dice| Command::random(dice, site));
+        let command = match choices.next(|dice| Command::random(dice, site)) {
+            // Without `prepare`, nothing keeps an empty member off the renamed node's full disks.
+            Command::Replace(_) if site.has_unfinished_rename() => Command::Apply,
+            command => command,
+        };
         if !edit_and_run(choices, site, command, &versions)? {
             site.document = declared;
         } else if site.document != declared {

@@ -53,7 +53,10 @@ impl Engineer<'_> {
                 !matches!(next.subcommand(), Some(Subcommand::Backup(_) | Subcommand::Drill(_)))
             });
             let retained = advice::retained_volumes(&survey);
-            let fixes = if let Some(volume) = retained.first() {
+            let disks = self.site.offered_disks(&plan);
+            let fixes = if !disks.is_empty() {
+                vec![Fix::Consent(disks), Subcommand::Apply.into()]
+            } else if let Some(volume) = retained.first() {
                 volume.fixes()
             } else if let Some(next) = next {
                 last = format!("{} {}", next.why, next.command);

@@ -7,6 +7,7 @@ mod notes;
 mod rejoined;
 mod retained_volumes;
 mod seed_pool;
+mod shared_nodes;
 
 use serde_json::{Value, json};
 use tsinfra::k8s::object::{Kind, ObjectKey};

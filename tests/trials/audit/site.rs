@@ -23,6 +23,7 @@ use tsinfra::survey::{PlanError, PlanRequest, plan_selection};
 
 pub(super) use super::commands::Command;
 use super::host_paths::DataNodes;
+use super::machines::LocalData;
 use super::stacks::{self, NAMESPACE, names};
 use super::{exemptions, fulfillment, impact, layout};
 
@@ -77,6 +78,9 @@ pub(super) struct Site {
     /// True once a history has injected a failure.
     pub(super) has_failed: bool,
     pub(super) data_nodes: DataNodes,
+    local_data: LocalData,
+    /// The new name of each renamed node.
+    pub(super) renamed_nodes: BTreeMap<String, String>,
     pub(super) log: Vec<String>,
 }
 
@@ -89,6 +93,8 @@ impl Site {
             deleted_claims: Vec::new(),
             has_failed: false,
             data_nodes: DataNodes::default(),
+            local_data: LocalData::default(),
+            renamed_nodes: BTreeMap::new(),
         }
     }
 
@@ -100,6 +106,8 @@ impl Site {
             deleted_claims: self.deleted_claims.clone(),
             has_failed: self.has_failed,
             data_nodes: self.data_nodes.clone(),
+            local_data: self.local_data.clone(),
+            renamed_nodes: self.renamed_nodes.clone(),
         }
     }
 
@@ -131,13 +139,14 @@ impl Site {
 
     /// Runs a command as `--auto-approve` does, and audits what it reports.
     pub(super) fn run(&mut self, command: &Command, consents: &[String]) -> Audit<Run> {
+        let corrected = |consent: &String| self.with_true_node(consent).unwrap_or(consent.clone());
+        let mut consents = Vec::from_iter(consents.iter().map(corrected));
         self.log.push(format!("$ {command:?} {}", consents.join(" ")));
         let stack = self.stack();
         if let Command::Records(subcommand) = command {
             return self.change_records(subcommand);
         }
 
-        let mut consents = consents.to_vec();
         if let Command::DestroyVolumes(address) = command {
             consents.push(format!("{address}.delete-volumes"));
         }
@@ -149,6 +158,7 @@ impl Site {
             impact::audit_writes(command, applied)?;
             impact::audit_plan(applied)?;
             self.data_nodes.audit(applied)?;
+            self.local_data.audit(applied)?;
         }
         impact::audit_approvals(&run.applied)?;
 

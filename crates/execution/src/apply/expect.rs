@@ -210,6 +210,7 @@ pub fn is_transient(step: &Step, observed: &Observed) -> bool {
             | Expect::Gone { .. }
             | Expect::ReplicasAtMost { .. }
             | Expect::Present { .. }
+            | Expect::Unscheduled { .. }
             | Expect::NotReady { .. } => false,
         }
     })
@@ -270,6 +271,10 @@ fn violation(expect: &Expect, action: &Action, observed: &Observed) -> Option<St
             let condition = ClaimDiagnosis::new(observed, object, live).condition;
             (condition != ClaimCondition::NeverBound)
                 .then(|| format!("{object} is no longer Pending"))
+        }
+        (Expect::Unscheduled { object }, live) => {
+            let node = live?.as_pod().node_name()?;
+            Some(format!("{object} is on node {node}, and may write to its old directory"))
         }
         (Expect::Present { object }, live) => live
             .is_none_or(LiveObject::is_terminating)

@@ -1,12 +1,14 @@
-//! Reports the progress of a Job that prepares or wipes a node's directory, why it is delayed, and
-//! how to fix a failure.
+//! Reports the progress of a Job that works in a node's directory, why it is delayed, and how
+//! to fix a failure.
 
 use serde_json::Value;
 use tsinfra_model::diagnosis::pod::{PodProblem, why_pod_not_ready};
 use tsinfra_model::k8s::object::{Kind, LABEL_TASK, ObjectKey};
 use tsinfra_model::names;
 use tsinfra_model::observed::{LiveObject, Observed, WarningEvent};
-use tsinfra_model::plan::actions::job::{self, NodeDirectory, TASK_PREPARE};
+use tsinfra_model::plan::actions::job::{
+    self, NodeDirectory, TASK_PREPARE, TASK_RECEIVE, TASK_SEND, TASK_VERIFY,
+};
 use tsinfra_model::world::StepOutput;
 
 use super::step_progress::StepProgress;
@@ -29,6 +31,21 @@ pub fn progress(job: &ObjectKey, observed: &Observed) -> StepProgress {
             why: why(job, observed).into_iter().collect(),
         },
     }
+}
+
+/// Like [`progress`], but done as soon as the Job's pod runs.
+pub(super) fn start_progress(job: &ObjectKey, observed: &Observed) -> StepProgress {
+    if endpoint(job, observed).is_some() { StepProgress::Done } else { progress(job, observed) }
+}
+
+/// Returns the IP address and the UID of a Job's running pod.
+pub(super) fn endpoint(job: &ObjectKey, observed: &Observed) -> Option<String> {
+    observed.pods_of(job).find_map(|(_, pod)| {
+        if pod.is_terminating() || pod.as_pod().started_at().is_none() {
+            return None;
+        }
+        Some(format!("{} {}", pod.as_pod().address()?, pod.uid()))
+    })
 }
 
 /// The termination message of a Job's successful pod. `None` if no pod succeeded, or if that pod
@@ -55,7 +72,7 @@ fn why(job: &ObjectKey, observed: &Observed) -> Option<String> {
     pod_reason.or_else(|| creation_error(job, observed))
 }
 
-/// Describes why a Job that prepares or wipes a node's directory failed, and how to fix it. A
+/// Describes why a Job that works in a node's directory failed, and how to fix it. A
 /// container or mount error indicates a problem with the directory. Any other error means that the
 /// directory was never checked.
 fn failure_message(
@@ -80,24 +97,36 @@ fn failure_message(
     let Some(NodeDirectory { node, path }) = NodeDirectory::from_job(live) else {
         return format!("{job} failed: {}", directory_error.unwrap_or_else(other_error));
     };
-    if live.label(LABEL_TASK) != Some(TASK_PREPARE) {
-        let why = directory_error.unwrap_or_else(other_error);
-        return format!(
-            "cannot wipe {path} on {node}: {why}. Fix the problem and plan again with the same \
-             `--consent`, or wipe the directory manually and delete its PersistentVolume"
-        );
-    }
-    match directory_error {
-        Some(why) => format!(
+    let is_directory_error = directory_error.is_some();
+    let why = directory_error.unwrap_or_else(other_error);
+
+    match live.label(LABEL_TASK) {
+        Some(TASK_PREPARE) if is_directory_error => format!(
             "cannot use {path} on {node} for a volume: {why}. Fix the directory on that node, \
              then plan again. If the directory does not exist, run `mkdir -p {path}`. If the \
-             directory is not empty, use a different directory, or wipe this one if its data is \
-             no longer needed. To skip this check, remove `prepare` from the tier"
+             directory is not empty, use a different directory. If it is the disk of a member \
+             whose node was renamed, remove that member's old volume from the stack, and pass the \
+             `--consent` that the plan prints"
         ),
-        None => format!(
-            "cannot check {path} on {node}: {}. Fix the problem and plan again, or run `mkdir -p \
-             {path}` on that node and remove `prepare` from the tier",
-            other_error()
+        Some(TASK_PREPARE) => format!(
+            "cannot check {path} on {node}: {why}. Fix the problem and plan again, or run `mkdir \
+             -p {path}` on that node and remove `prepare` from the tier"
+        ),
+        Some(TASK_VERIFY) => format!(
+            "cannot bind the member to {path} on {node}: {why}. Check that the member's disk is \
+             mounted there, and that `--consent` names the right node. The Job changed no file"
+        ),
+        Some(TASK_SEND | TASK_RECEIVE) => {
+            let direction = if live.label(LABEL_TASK) == Some(TASK_SEND) { "from" } else { "to" };
+            format!(
+                "cannot copy the data {direction} {path} on {node}: {why}. The Jobs have not \
+                 changed the old directory. Fix the problem and apply again, or revert the \
+                 volume in the stack to cancel the move"
+            )
+        }
+        _ => format!(
+            "cannot wipe {path} on {node}: {why}. Fix the problem and plan again with the same \
+             `--consent`, or wipe the directory manually and delete its PersistentVolume"
         ),
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use db_engine::engine::host;
 use db_engine::replication::CatchUp;
 use db_engine::statement::Mode;
-use tsinfra_model::observed::Observed;
+use tsinfra_model::observed::{Observed, ReadScope};
 use tsinfra_model::plan::step::{Action, Step, StepId, Until};
 use tsinfra_model::wording::seconds;
 use tsinfra_model::world::{StepOutput, WriteError};
@@ -20,7 +20,7 @@ use super::lock_guard::POLL_INTERVAL;
 use super::outcome::StepOutcome;
 use super::step_context::StepContext;
 use super::step_progress::StepProgress;
-use super::{catch_up, expect, rollback, wait, wait_loop};
+use super::{catch_up, expect, jobs, rollback, wait, wait_loop};
 
 /// How long a step's precondition may keep failing before the plan is declared stale. The delay
 /// tolerates a missed readiness probe: probes run every few seconds, and one success makes a pod
@@ -179,6 +179,9 @@ async fn act<'a>(
         }
         action = resolve_member_ids(&step.action, &observed)?;
     }
+    if let Action::ResumeJob { peer: Some(_), .. } = step.action {
+        action = Cow::Owned(Box::pin(resolve_peer(context, &step.action)).await?);
+    }
     let action = match fence.zip(context.cluster_ids) {
         Some((lock_guard, cluster_ids)) => {
             lock_guard.begin(id).await?;
@@ -226,6 +229,22 @@ async fn act<'a>(
         Err(WriteError::Busy(why)) => Ok(ActionAttempt::Busy(why)),
         performed => Ok(performed.map(ActionAttempt::Done)?),
     }
+}
+
+/// Adds the endpoint of the pod to which a Job connects. An earlier step has started that pod.
+async fn resolve_peer(context: &StepContext<'_>, action: &Action) -> Result<Action, StepOutcome> {
+    let mut action = action.clone();
+    if let Action::ResumeJob { peer: Some(peer), .. } = &mut action {
+        let scope = ReadScope {
+            gets: vec![peer.job.clone()],
+            pods_of: vec![peer.job.clone()],
+            ..ReadScope::default()
+        };
+        let observed = context.world.observe(&scope).await?;
+        peer.endpoint = jobs::endpoint(&peer.job, &observed)
+            .ok_or_else(|| StepOutcome::Stale(format!("{} no longer runs", peer.job)))?;
+    }
+    Ok(action)
 }
 
 /// Replaces member addresses in a statement with their current IDs. IDs are assigned when members

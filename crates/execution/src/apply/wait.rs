@@ -31,7 +31,9 @@ pub fn scope(until: &Until, plan: &Plan) -> ReadScope {
     let events_in = Some(plan.namespace.clone());
     let scope = match until {
         Until::Accepted | Until::Elapsed { .. } => ReadScope::default(),
-        Until::JobCompleted { object } | Until::PodsGone { object } => ReadScope {
+        Until::JobRunning { object }
+        | Until::JobCompleted { object }
+        | Until::PodsGone { object } => ReadScope {
             gets: vec![object.clone()],
             pods_of: vec![object.clone()],
             events_in,
@@ -117,6 +119,7 @@ pub fn evaluate(until: &Until, observed: &Observed) -> StepProgress {
         Until::Restarted { object, uid, since } => {
             done_unless(pods::why_not_restarted(object, uid, since.as_deref(), observed))
         }
+        Until::JobRunning { object } => jobs::start_progress(object, observed),
         Until::JobCompleted { object } => jobs::progress(object, observed),
         Until::PodsGone { object } => pod_deletion_progress(object, observed),
         Until::Released { claim, volume } => release_progress(claim, volume, observed),

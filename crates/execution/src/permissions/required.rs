@@ -99,6 +99,7 @@ impl PermissionCollector {
             Action::Delete { object, .. } | Action::ForceDeletePod { pod: object, .. } => {
                 self.add_verbs(object, &["delete"]);
             }
+            Action::Unbind { volume, .. } => self.add_verbs(volume, &["get", "delete", "patch"]),
             Action::DeleteEmptySet { object, .. }
             | Action::Orphan { object, .. }
             | Action::DeleteCompletedJob { job: object, .. } => {

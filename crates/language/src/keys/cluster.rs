@@ -66,7 +66,8 @@ const COMMON_KEYS: [Key; 10] = [
         ValueType::Keyword(|| Spread::ALL.map(Spread::as_str).into()),
         "Requires the members of each pool to run in separate failure domains. `zone` places them \
          evenly across the zones of the Kubernetes nodes. `node` allows one member of a pool per \
-         Kubernetes node. Changing the key restarts all members.",
+         Kubernetes node, unless the pool sets `share_nodes`. Changing the key restarts all \
+         members.",
     )
     .default("members are spread across nodes, and preferably across zones")
     .example("\"zone\""),

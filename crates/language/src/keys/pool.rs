@@ -9,7 +9,7 @@ use super::pod;
 /// cluster's live state.
 pub(crate) const NODES_MAX: u32 = 1000;
 
-pub(crate) const POOL: [Key; 11] = [
+pub(crate) const POOL: [Key; 12] = [
     Key::new(
         "role",
         ValueType::Keyword(|| Role::ALL.map(Role::as_str).into()),
@@ -59,6 +59,15 @@ pub(crate) const POOL: [Key; 11] = [
     )
     .default("`none`")
     .example("\"migrate\""),
+    Key::new(
+        "share_nodes",
+        ValueType::Bool,
+        "If `true`, a Kubernetes node can run several members of this pool, such as one for each \
+         of its disks. With `spread = \"node\"` on the cluster, the replicas of the same data \
+         still stay on different nodes. A change can cause a rolling restart.",
+    )
+    .default("`false`")
+    .example("true"),
     Key::new(
         "settings",
         ValueType::Pairs,

@@ -66,6 +66,7 @@ pub(super) fn read(
         ephemeral_storage,
         bounds,
         scale_out,
+        share_nodes: table.flag("share_nodes"),
         settings,
         secret_settings,
         pod,

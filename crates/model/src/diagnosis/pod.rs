@@ -75,9 +75,11 @@ pub fn why_pod_not_ready(
     if pod.pod_state() == PodState::Unschedulable {
         let message =
             scheduled.and_then(|condition| condition.get("message")).and_then(Value::as_str);
+        // The scheduler also reports that evicting other pods would not help.
+        let reason = message.and_then(|text| text.split(". preemption: ").next());
         return Some(PodProblem::new(
             PodProblemKind::Blocked,
-            &format!("{name} is unschedulable: {}", message.unwrap_or("no suitable node")),
+            &format!("{name} is unschedulable: {}", reason.unwrap_or("no suitable node")),
         ));
     }
     let mounting = ["FailedMount", "FailedAttachVolume", "FailedCreatePodSandBox"];

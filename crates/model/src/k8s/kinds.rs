@@ -148,8 +148,7 @@ kinds! {
     ]
     /// A Job that prepares a directory on a node. The same apply creates and deletes the Job.
     Job("batch/v1", "jobs", Storage, Transient) { listing: Labeled, needs_local_tier: true, rbac_section: 2 } [
-        HasLocalTier.to("clean up Jobs left over from an interrupted run").read(&["list"]).apply(&["get", "delete"]),
-        HasHelpers.to("run Jobs that prepare or wipe directories")
+        HasLocalTier.to("run Jobs that prepare, copy or wipe directories").read(&["list"])
             .apply(&["get", "watch", "create", "patch", "delete"]),
         HasBackups.to("run restic").apply(&["get", "create", "delete"]),
         IsUnattended.to("delete the Job of an unattended run that cannot start").apply(&["delete"]),

@@ -97,6 +97,13 @@ pub const ANNOTATION_REBOUND: &str = "tsinfra.dev/rebound-to";
 /// for deletion. The mark of an interrupted destroy must not let a later scale-in delete it.
 pub const LABEL_RETAINED: &str = "tsinfra.dev/retained";
 
+/// Label on a PVC while its data is copied to another directory. The value is the UID of the volume
+/// that the move replaces. The released volume for the old directory has that UID in its `claimRef`.
+pub const LABEL_MOVING: &str = "tsinfra.dev/moving";
+
+/// The hostname of the node to which a member moved, on the released volume of its old directory.
+pub const ANNOTATION_MOVED_TO: &str = "tsinfra.dev/moved-to";
+
 /// Label on the PVC of a permanently lost member that must be replaced. The value is `true`, and
 /// becomes `told-ID` after tsinfra has requested the forced removal of the member with that ID.
 pub const LABEL_FORCE_REMOVED: &str = "tsinfra.dev/given-up";

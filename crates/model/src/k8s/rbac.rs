@@ -10,7 +10,6 @@ pub enum RuleCondition {
     /// The stack has a CSI tier that retains its volumes.
     RetainsVolumes,
     /// The stack has a tier whose directories are prepared or wiped.
-    HasHelpers,
     HasNetworkPolicy,
     HasPodMonitor,
     UsesPortForward,

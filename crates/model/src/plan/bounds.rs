@@ -108,8 +108,8 @@ fn deleted_name(step: &Step) -> Option<String> {
     match &step.action {
         Action::Purge { volume, .. } => Some(volume.to_string()),
         _ if step.effect.deletes_data() => Some(format!("data in step \"{}\"", step.title)),
-        // The StatefulSet is created again for the same pods.
-        Action::Orphan { .. } => None,
+        // The object is created again for the same pods or the same PVC.
+        Action::Orphan { .. } | Action::Unbind { .. } => None,
         _ if step.has_effect(StepEffect::DeletesObject) => {
             object.filter(|key| key.kind != Kind::Job).map(ToString::to_string)
         }

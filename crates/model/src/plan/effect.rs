@@ -305,6 +305,7 @@ impl Step {
             | Action::Purge { .. }
             | Action::DeleteCompletedJob { .. }
             | Action::DeleteEmptySet { .. }
+            | Action::Unbind { .. }
             | Action::Orphan { .. } => &[DeletesObject],
             Action::Backup(action) if action.task.changes_database() => &[Updates],
             Action::Backup(_) | Action::Await => &[],

@@ -232,6 +232,7 @@ pub fn required_effects(plan: &Plan, step: &Step) -> Option<BTreeSet<StepKind>> 
         | Action::Hold { .. }
         | Action::SetReclaim { .. }
         | Action::Pin { .. }
+        | Action::Unbind { .. }
         | Action::Reserve { .. }
         | Action::Purge { .. }
         | Action::Relabel { .. }

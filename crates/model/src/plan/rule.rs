@@ -76,6 +76,8 @@ rules! {
     /// A PVC is being deleted, and restarting its pod would complete the deletion and cause data
     /// loss.
     LeavingClaim = "leaving-claim",
+    /// A member cannot move to the local volume that the stack declares for it.
+    Move = "move",
     /// A cluster, pool or tier cannot be renamed to the requested name.
     Moved = "moved",
     /// A local volume refers to a Kubernetes node that does not exist.
@@ -87,7 +89,8 @@ rules! {
     /// Replicas of a region would, or might, end up on fewer Kubernetes nodes or in fewer zones, or
     /// a database's `pools` cannot hold it.
     Placement = "placement",
-    /// The namespace's Pod Security level does not allow the Jobs that prepare or wipe directories.
+    /// The namespace's Pod Security level does not allow the Jobs that prepare, copy or wipe
+    /// directories.
     PodSecurity = "pod-security",
     /// The cluster has deletion protection, and the plan would delete the cluster or some of its
     /// data.

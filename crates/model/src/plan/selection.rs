@@ -424,6 +424,7 @@ fn objects_of_step(step: &Step, owners: &ObjectOwners) -> BTreeSet<ObjectKey> {
         | Until::MemberRejoined { object, .. }
         | Until::Restarted { object, .. }
         | Until::Recreated { object, .. }
+        | Until::JobRunning { object }
         | Until::JobCompleted { object }
         | Until::PodsGone { object } => {
             found.insert(object.clone());
@@ -480,6 +481,7 @@ fn is_performed(steps: &BTreeMap<StepId, Step>, key: &ObjectKey, change: &Change
         Action::Execute { .. }
         | Action::Hold { .. }
         | Action::Pin { .. }
+        | Action::Unbind { .. }
         | Action::ResumeJob { .. }
         | Action::DeleteCompletedJob { .. }
         | Action::Orphan { .. }

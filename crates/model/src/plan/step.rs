@@ -9,7 +9,7 @@ mod until;
 use std::collections::BTreeSet;
 use std::fmt;
 
-pub use action::{Action, PodShutdown};
+pub use action::{Action, JobPeer, PodShutdown};
 pub use expect::Expect;
 pub use name::{MemberFilter, StepName};
 pub use replicas::{GroupSelection, GroupSelector};

@@ -34,9 +34,9 @@ const NAME_MAX: usize = 40;
 
 const HASH_LENGTH: usize = 10;
 
-const MOUNT_PATH: &str = "/directory";
+pub(super) const MOUNT_PATH: &str = "/directory";
 
-const TERMINATION_LOG: &str = "/dev/termination-log";
+pub(super) const TERMINATION_LOG: &str = "/dev/termination-log";
 
 /// The script that fails if a volume's directory contains anything but `lost+found`. Without this
 /// check, a member could start on unrelated data, or mix that data with its own.
@@ -61,10 +61,10 @@ find \"$1\" -xdev -mindepth 1 ! -path \"$1/lost+found\" ! -path \"$1/lost+found/
 const ROOT: i64 = 0;
 
 /// The capability to read the directories of any user.
-const CAP_DAC_OVERRIDE: &str = "DAC_OVERRIDE";
+pub(super) const CAP_DAC_OVERRIDE: &str = "DAC_OVERRIDE";
 
 /// The capability to delete files in sticky directories such as `/tmp`.
-const CAP_FOWNER: &str = "FOWNER";
+pub(super) const CAP_FOWNER: &str = "FOWNER";
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct PreparationJob {
@@ -83,23 +83,24 @@ pub fn preparation(stack: &Stack, volume: &Value) -> Option<PreparationJob> {
     let tier = stack.storage.get(labels::tier_of(volume)?)?;
     let mode = tier.prepare?;
     let directory = directory(volume)?;
-    let kind = match mode {
-        // The kubelet creates the directory as root-owned and world-readable. That is enough,
-        // because it assigns a local volume's root to the members' `fsGroup` before they start.
-        PrepareMode::Create => "DirectoryOrCreate",
-        PrepareMode::Expect => "Directory",
-    };
     let work = HelperTask {
         task: TASK_PREPARE,
         script: CHECK_SCRIPT.to_owned(),
-        kind,
-        is_read_only: true,
-        capabilities: &[CAP_DAC_OVERRIDE],
-        is_suspended: false,
-        hash_salt: "",
+        kind: directory_kind(tier),
+        ..HelperTask::QUICK
     };
     let (job, manifest) = work.job(stack, tier, &directory);
     Some(PreparationJob { job, manifest, directory, mode })
+}
+
+/// Returns the type of the `hostPath` volume for a new directory of a tier.
+pub(super) fn directory_kind(tier: &Tier) -> &'static str {
+    match tier.prepare {
+        // The kubelet creates the directory as root-owned and world-readable. That is enough,
+        // because it assigns a local volume's root to the members' `fsGroup` before they start.
+        Some(PrepareMode::Create) => "DirectoryOrCreate",
+        Some(PrepareMode::Expect) | None => "Directory",
+    }
 }
 
 /// Returns the Job that wipes an existing volume's directory so that the volume can be re-created.
@@ -110,11 +111,11 @@ pub fn scrub(stack: &Stack, tier: &Tier, volume: &LiveObject) -> Option<(ObjectK
     let work = HelperTask {
         task: TASK_SCRUB,
         script: format!("{SCRUB_SCRIPT}{CHECK_SCRIPT}"),
-        kind: "Directory",
         is_read_only: false,
         capabilities: &[CAP_DAC_OVERRIDE, CAP_FOWNER],
         is_suspended: true,
         hash_salt: &hash_salt,
+        ..HelperTask::QUICK
     };
     Some(work.job(stack, tier, &directory(&volume.value)?))
 }
@@ -124,32 +125,64 @@ pub fn directory(volume: &Value) -> Option<NodeDirectory> {
     Some(NodeDirectory { node: node.to_owned(), path: path.to_owned() })
 }
 
+/// Changes a pod's spec and its container.
+pub(super) type ExtendPod<'a> = dyn Fn(&mut Value, &mut Value) + 'a;
+
 /// The task of a helper Job and the access that it needs.
-struct HelperTask<'a> {
-    task: &'static str,
-    script: String,
+pub(super) struct HelperTask<'a> {
+    pub(super) task: &'static str,
+    pub(super) script: String,
     /// The type of the `hostPath` volume.
-    kind: &'static str,
-    is_read_only: bool,
-    capabilities: &'static [&'static str],
-    is_suspended: bool,
+    pub(super) kind: &'static str,
+    pub(super) is_read_only: bool,
+    pub(super) capabilities: &'static [&'static str],
+    pub(super) is_suspended: bool,
     /// Extra input for the hash in the Job's name, so that separate runs of one task get different
     /// names.
-    hash_salt: &'a str,
+    pub(super) hash_salt: &'a str,
+    pub(super) retries: u32,
+    pub(super) deadline_seconds: u64,
+    /// Adds what a longer task needs to its pod and its container.
+    pub(super) extend: Option<&'a ExtendPod<'a>>,
 }
 
 impl HelperTask<'_> {
-    fn job(&self, stack: &Stack, tier: &Tier, directory: &NodeDirectory) -> (ObjectKey, Value) {
+    /// A task that only reads an existing directory, and ends within seconds.
+    pub(super) const QUICK: Self = Self {
+        task: "",
+        script: String::new(),
+        kind: "Directory",
+        is_read_only: true,
+        capabilities: &[CAP_DAC_OVERRIDE],
+        is_suspended: false,
+        hash_salt: "",
+        retries: RETRIES,
+        deadline_seconds: HELPER_DEADLINE_SECONDS,
+        extend: None,
+    };
+
+    pub(super) fn job(
+        &self,
+        stack: &Stack,
+        tier: &Tier,
+        directory: &NodeDirectory,
+    ) -> (ObjectKey, Value) {
+        let mut pod = self.pod(stack, directory);
+        let mut container = self.container(stack);
+        if let Some(extend) = self.extend {
+            extend(&mut pod, &mut container);
+        }
+
         let builder = JobBuilder {
             labels: labels::for_helper(stack, &tier.name, self.task),
-            retries: RETRIES,
-            deadline_seconds: HELPER_DEADLINE_SECONDS,
+            retries: self.retries,
+            deadline_seconds: self.deadline_seconds,
             ttl_seconds: Some(TTL_SECONDS),
             suspend: Some(self.is_suspended),
             pull_secrets: pull_secrets(stack, tier).into_iter().collect(),
             capabilities: Some(self.capabilities),
-            pod: self.pod(stack, directory),
-            container: self.container(stack),
+            pod,
+            container,
         };
         let mut name = String::new();
         let mut manifest = builder.job(&stack.namespace, |manifest| {

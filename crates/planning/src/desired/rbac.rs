@@ -16,7 +16,7 @@ use tsinfra_model::k8s::rbac::{EVENTS, PermissionRow, RuleCondition};
 use tsinfra_model::lock::StackLock;
 use tsinfra_model::observed::Observed;
 use tsinfra_model::stack::addresses::ResourceAddress;
-use tsinfra_model::stack::{BackupAt, Cluster, Reclaim, Recycle, Stack, Tier, TierKind};
+use tsinfra_model::stack::{BackupAt, Cluster, Reclaim, Stack, Tier, TierKind};
 
 use crate::desired::services::metrics;
 use crate::desired::unattended::object_keys;
@@ -173,9 +173,6 @@ pub fn is_met(condition: RuleCondition, stack: &Stack) -> bool {
         RuleCondition::DeletesVolumes => tier(|tier| tier.reclaim == Reclaim::Delete),
         RuleCondition::RetainsVolumes => {
             tier(|tier| tier.reclaim == Reclaim::Retain && !tier.is_local())
-        }
-        RuleCondition::HasHelpers => {
-            tier(|tier| tier.prepare.is_some() || tier.recycle == Recycle::Scrub)
         }
         RuleCondition::HasBackups => {
             !stack.backups.is_empty() || cluster(|cluster| cluster.restore.is_some())
@@ -378,7 +375,6 @@ pub fn describe_condition(condition: RuleCondition) -> String {
         RuleCondition::HasLocalTier => "local tiers",
         RuleCondition::DeletesVolumes => "tiers with `reclaim = \"delete\"`",
         RuleCondition::RetainsVolumes => "CSI tiers with `reclaim = \"retain\"`",
-        RuleCondition::HasHelpers => "tiers with `prepare` or `recycle`",
         RuleCondition::HasBackups => "stacks with `[backup.NAME]` or `restore`",
         RuleCondition::IsUnattended => "stacks with `[unattended]`",
         RuleCondition::ExpandsVolumes => "volumes with `max_size`",

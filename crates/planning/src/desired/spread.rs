@@ -21,7 +21,8 @@ use super::storage::{self, TierHosts, hostname};
 /// Returns the `whenUnsatisfiable` value of a pool's topology spread constraint.
 pub(super) fn when_unsatisfiable(input: PoolInput<'_>, hosts: &TierHosts) -> &'static str {
     let PoolInput { stack, observed, pool, set, .. } = input;
-    let is_preferred = is_preferred_already(observed, set)
+    let is_preferred = pool.share_nodes
+        || is_preferred_already(observed, set)
         || must_share_nodes(stack, pool, hosts, is_new(observed, set))
         || volumes_violate_spread(observed, pool, set);
     if is_preferred { PREFERRED } else { "DoNotSchedule" }

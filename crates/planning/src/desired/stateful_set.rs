@@ -85,7 +85,7 @@ pub(super) fn object(input: PoolInput<'_>, hosts: &TierHosts) -> DesiredObject {
             json!({ "whenDeleted": "Retain", "whenScaled": "Retain" });
     }
     spread::constraints::add(&mut manifest, input);
-    spread::locality::pass_zone(&mut manifest["spec"]["template"], input);
+    spread::locality::pass(&mut manifest["spec"]["template"], input);
     let volumes = pool.declared_storage().map(|(content, storage)| {
         let purpose = match content {
             VolumeContent::Data => &pool.data_volumes_suffix(),

@@ -2,29 +2,31 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::json;
-use sha2::{Digest, Sha256};
-use tsinfra_model::k8s::fields::hex;
+use serde_json::{Value, json};
+use tsinfra_model::k8s::fields::path::touches;
 use tsinfra_model::k8s::object::{
-    ANNOTATION_CURRENT_ADDRESS, Kind, LABEL_HOSTNAME, NO_PROVISIONER, ObjectKey,
+    ANNOTATION_CURRENT_ADDRESS, FIELD_MANAGER, Kind, LABEL_HOSTNAME, NO_PROVISIONER, ObjectKey,
 };
-use tsinfra_model::names;
 use tsinfra_model::observed::{LiveObject, Observed};
 use tsinfra_model::plan::actions::volume::node_affinity;
 use tsinfra_model::stack::{LocalVolume, Reclaim, Stack, Tier, TierKind, VolumeBindingMode};
 
 use super::labels;
 use super::object::{DesiredObject, manifest_of};
+use super::volume_names::VolumeNames;
 
-pub fn objects(
+pub(super) fn objects(
     stack: &Stack,
     tier: &Tier,
     observed: &Observed,
+    names: &VolumeNames<'_>,
 ) -> BTreeMap<ObjectKey, DesiredObject> {
     let mut objects = BTreeMap::new();
     objects.extend(class(stack, tier));
     for volume in volumes(tier, observed) {
-        let (key, object) = persistent_volume(stack, tier, &volume);
+        let key = ObjectKey::cluster_scoped(Kind::PersistentVolume, names.of(stack, tier, &volume));
+        let mut object = persistent_volume(stack, tier, &key, &volume);
+        keep_claim_ref(&mut object.manifest, observed.objects.get(&key));
         objects.insert(key, object);
     }
     objects
@@ -144,17 +146,51 @@ fn class(stack: &Stack, tier: &Tier) -> Option<(ObjectKey, DesiredObject)> {
     Some((key, DesiredObject::new(manifest, summary)))
 }
 
-fn volume_name(stack: &Stack, tier: &Tier, volume: &LocalVolume) -> String {
-    let hash = hex(&Sha256::digest(volume.path.as_bytes()));
-    names::volume_name(&stack.name, &tier.name, &volume.node, &hash[..8])
+/// A move creates a volume that is already bound. tsinfra then owns its `claimRef`, and a later
+/// update would remove that field if the manifest lacked it.
+fn keep_claim_ref(manifest: &mut Value, live: Option<&LiveObject>) {
+    let Some(live) = live else { return };
+    let Some(claim_ref) = live.as_volume().claim_ref() else { return };
+    if !touches(live.owned_by(FIELD_MANAGER), ".spec.claimRef") {
+        return;
+    }
+
+    for field in ["apiVersion", "kind", "namespace", "name", "uid"] {
+        if let Some(value) = claim_ref.get(field) {
+            manifest["spec"]["claimRef"][field] = value.clone();
+        }
+    }
 }
 
-fn persistent_volume(
+/// Returns a copy of a volume's manifest with this name, bound to a PVC with this UID.
+pub fn bound_to(manifest: &Value, volume: &ObjectKey, claim: &ObjectKey, uid: &str) -> Value {
+    let mut manifest = manifest.clone();
+    manifest["metadata"]["name"] = json!(volume.name);
+    manifest["spec"]["claimRef"] = json!({
+        "apiVersion": claim.kind.api_version(),
+        "kind": claim.kind.as_str(),
+        "namespace": claim.namespace,
+        "name": claim.name,
+        "uid": uid,
+    });
+    manifest
+}
+
+/// Returns a copy of a volume's manifest that any PVC can bind.
+pub fn unbound(manifest: &Value) -> Value {
+    let mut manifest = manifest.clone();
+    if let Some(spec) = manifest["spec"].as_object_mut() {
+        spec.remove("claimRef");
+    }
+    manifest
+}
+
+pub fn persistent_volume(
     stack: &Stack,
     tier: &Tier,
+    key: &ObjectKey,
     volume: &LocalVolume,
-) -> (ObjectKey, DesiredObject) {
-    let key = ObjectKey::cluster_scoped(Kind::PersistentVolume, volume_name(stack, tier, volume));
+) -> DesiredObject {
     let fields = json!({
         "spec": {
             "capacity": { "storage": volume.capacity.to_string() },
@@ -166,7 +202,7 @@ fn persistent_volume(
             "nodeAffinity": node_affinity(&volume.node),
         },
     });
-    let manifest = manifest_of(&key, labels::for_tier(stack, &tier.name), fields);
+    let manifest = manifest_of(key, labels::for_tier(stack, &tier.name), fields);
     let summary = format!("{} ({}) on {}", volume.path, volume.capacity, volume.node);
-    (key, DesiredObject::new(manifest, summary))
+    DesiredObject::new(manifest, summary)
 }

@@ -2,6 +2,7 @@
 
 use db_engine::cluster::Role;
 use tsinfra_model::diagnosis::member::MemberCondition;
+use tsinfra_model::k8s::object::LABEL_TIER;
 use tsinfra_model::observed::Observed;
 use tsinfra_model::plan::upgrade::UpgradeBackup;
 use tsinfra_model::stack::Stack;
@@ -12,6 +13,7 @@ use super::member::MemberModel;
 use super::retained::{RetainedVolume, has_unexplained_outage};
 use super::roster::RosterFilter;
 use super::upgrade::backups;
+use crate::desired::preparation;
 
 pub struct IrrecoverableLoss {
     /// The cluster's address.
@@ -19,7 +21,13 @@ pub struct IrrecoverableLoss {
     members: Vec<String>,
     /// False if a lost member's node still exists, and so may recover.
     pub is_permanent: bool,
+    /// True if a lost member has its volume on a local tier, whose node may only have been renamed.
+    pub may_be_renamed: bool,
 }
+
+/// A renamed node looks like a lost one, but its data is intact.
+pub const RENAME_HINT: &str = "If the node was renamed, or its disk has moved, change the volume's \
+                               node in the stack and apply. ";
 
 /// How a member has lost its data.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -73,7 +81,15 @@ impl IrrecoverableLoss {
         }
 
         let lost = Vec::from_iter(cluster.members().filter(|member| loss_of(member).is_some()));
+        let is_on_lost_disk = |member: &&MemberModel<'_>| {
+            matches!(member.condition(), MemberCondition::NodeLost { .. })
+                && member.volumes().any(|(_, volume)| {
+                    volume.label(LABEL_TIER).is_some()
+                        && preparation::directory(&volume.value).is_some()
+                })
+        };
         Some(Self {
+            may_be_renamed: lost.iter().any(is_on_lost_disk),
             cluster: cluster.address.to_string(),
             is_permanent: lost.iter().all(|member| loss_of(member) == Some(MemberLoss::Permanent)),
             members: lost.iter().map(|member| member.key.name.clone()).collect(),

@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use deployment::Deployment;
 use loss::LossImpact;
+use tsinfra_model::names;
 use tsinfra_model::stack::Spread;
 
 /// Whether a cluster survives the loss of any one node, or of any one zone.
@@ -114,3 +115,28 @@ fn survival<'a>(deployment: &'a Deployment<'a>, held: &[Vec<usize>], kind: Sprea
 /// The fix for replicas that share a node because their members are in different pools.
 pub const SEPARATE_POOLS: &str = "To keep the replicas apart, give each pool its own nodes with \
                                   `pod.node_selector`, or create the cluster with `spread = \"zone\"`";
+
+/// The fewest Kubernetes nodes on which three replicas survive the loss of one node.
+pub const SAFE_NODES: usize = 3;
+
+/// Returns the edit that keeps a cluster's replicas apart. A pool with more members than nodes
+/// cannot give each member its own node.
+pub fn describe_spread_edit(deployment: &Deployment<'_>, spread: Spread) -> String {
+    let mut pools: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for member in &deployment.members {
+        if let Some((set, _)) = names::split_address(member.name) {
+            pools.entry(set).or_default().extend(member.node);
+        }
+    }
+    let is_crowded =
+        |nodes: &Vec<&str>| (SAFE_NODES..nodes.len()).contains(&BTreeSet::from_iter(nodes).len());
+
+    let edit = format!("set `spread = \"{}\"`", spread.as_str());
+    if spread == Spread::Node && pools.values().any(is_crowded) {
+        format!(
+            "{edit} on the cluster, and `share_nodes = true` in each pool with more members than nodes"
+        )
+    } else {
+        edit
+    }
+}

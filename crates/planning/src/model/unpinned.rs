@@ -84,7 +84,8 @@ impl<'a> ClusterModel<'a> {
             return None;
         }
 
-        let may_have_joined = observed.stored_cluster_id(self.name).is_some() && !member.is_unlisted();
+        let may_have_joined =
+            observed.stored_cluster_id(self.name).is_some() && !member.is_unlisted();
         (member.has_intact_data() || may_have_joined).then_some(DataLocation::Unknown)
     }
 }

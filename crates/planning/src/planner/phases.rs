@@ -8,6 +8,7 @@ mod members;
 pub mod operation;
 mod pool_order;
 mod file_restore;
+mod member_moves;
 pub mod recovery;
 
 use std::collections::{BTreeMap, BTreeSet};

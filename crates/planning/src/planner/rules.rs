@@ -70,6 +70,7 @@ const BEFORE_STEPS: &[Check] = &[
     Check::AfterFindings(node_volumes::check),
     Check::Pool(membership::spread::check),
     Check::Stack(directories::check),
+    Check::Stack(storage::member_moves::report),
     Check::Cluster(versions::check_version_changes),
     Check::Cluster(stale_claims::check),
     Check::Cluster(databases::release_limits::warn_no_backups),

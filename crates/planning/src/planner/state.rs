@@ -65,7 +65,10 @@ pub fn intent(input: &PlanInput<'_>, plan: &Plan, parts: &ObjectOwners) -> Inven
         };
         let item = inventory.items.entry(object.clone()).or_default();
         match step.action {
-            Action::Create { .. } | Action::Update { .. } | Action::Scale { .. } => {
+            Action::Create { .. }
+            | Action::Update { .. }
+            | Action::Unbind { .. }
+            | Action::Scale { .. } => {
                 item.applied.clear();
             }
             Action::Delete { .. }

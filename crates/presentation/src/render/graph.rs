@@ -51,6 +51,7 @@ fn colour(step: &Step) -> &'static str {
         Action::Delete { .. }
         | Action::DeleteEmptySet { .. }
         | Action::ForceDeletePod { .. }
+        | Action::Unbind { .. }
         | Action::Purge { .. }
         | Action::ResumeJob { .. }
         | Action::DeleteCompletedJob { .. } => "firebrick",

@@ -249,7 +249,7 @@ pub(super) const OPERATIONS: [(ChangeOperation, &str, &str); 8] = [
     (ChangeOperation::Create, "+", "create"),
     (ChangeOperation::Update, "~", "update in place"),
     (ChangeOperation::Delete, "-", "destroy"),
-    (ChangeOperation::Replace, "-/+", "re-create (keeps pods and volumes)"),
+    (ChangeOperation::Replace, "-/+", "re-create (keeps the data)"),
     (ChangeOperation::Recycle, "±", "wipe and re-create"),
     (ChangeOperation::Keep, ".", "keep"),
     (ChangeOperation::Adopt, ">", "adopt"),

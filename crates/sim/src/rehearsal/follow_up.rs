@@ -66,7 +66,9 @@ async fn simulate(
     first: &Plan,
 ) -> Option<Forecast> {
     // The copy knows too little about the members that a recovery brings back.
-    if first.steps.len() > SIMULATED_STEPS_MAX || !first.recovering.is_empty() {
+    if first.steps.len() > SIMULATED_STEPS_MAX
+        || !first.recovering.iter().all(|name| moves_running_members(first, name))
+    {
         return None;
     }
     let stack = request.planning.stack;
@@ -140,6 +142,14 @@ async fn simulate(
     let has_last_plan = stop.load(Ordering::Relaxed)
         && stages.last().is_some_and(|plan| plan.follow_up.is_none() && plan.refusals.is_empty());
     Some(Forecast { stages, is_complete: has_last_plan || end == ReconcileEnd::Complete })
+}
+
+/// True if the first stage of a cluster only takes running members to other volumes.
+fn moves_running_members(plan: &Plan, cluster: &str) -> bool {
+    plan.steps.values().any(|step| {
+        matches!(step.action, Action::Unbind { .. })
+            && step.catch_up_before().is_some_and(|groups| plan.called(groups.cluster) == cluster)
+    })
 }
 
 /// The copy cannot predict the nodes and the leaders after a restart, so its moves may differ.

@@ -174,7 +174,8 @@ pub async fn simulated_copy(
     }
     let stopped =
         stopped::rebuild_databases(observed, &stack.with_original_names(&plan.names)).await;
-    let cluster = SimCluster::from_observed_with(observed, &plan.databases, stopped);
+    let mut cluster = SimCluster::from_observed_with(observed, &plan.databases, stopped);
+    cluster.assume_confirmed_disks(plan);
     let copy = Sandbox::from_snapshot(cluster);
     // An observation does not include the PVC of a repository.
     let backs_up_later = stack.backups.values().any(|backup| backup.before_risky_steps);

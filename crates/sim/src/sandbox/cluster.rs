@@ -393,11 +393,22 @@ pub struct Directories {
     /// the data after a different PVC is bound to the volume.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) first_claims: BTreeMap<String, String>,
+    /// The pod that first wrote to each local directory.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) owners: BTreeMap<String, String>,
+    /// The directories with an unfinished copy.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) staged: BTreeSet<String>,
 }
 
 impl Directories {
     pub fn exists(&self, node: &str, path: &str) -> bool {
         !self.missing.contains(&location(node, path))
+    }
+
+    /// Returns the identity of a directory's data, which a copy keeps.
+    pub fn data_id(&self, node: &str, path: &str) -> Option<&str> {
+        self.first_claims.get(&location(node, path)).map(String::as_str)
     }
 
     /// Returns a directory's first entry other than `lost+found`.
@@ -409,6 +420,37 @@ impl Directories {
     pub(super) fn clear(&mut self, location: &str) {
         self.entries.remove(location);
         self.first_claims.remove(location);
+        self.owners.remove(location);
+        self.staged.remove(location);
+    }
+
+    /// Gives a directory the content of another one.
+    pub(super) fn copy(&mut self, from: &str, to: &str) {
+        self.clear(to);
+        self.missing.remove(to);
+        self.entries.extend(self.entries.get(from).cloned().map(|names| (to.to_owned(), names)));
+        for ids in [&mut self.first_claims, &mut self.owners] {
+            ids.extend(ids.get(from).cloned().map(|id| (to.to_owned(), id)));
+        }
+    }
+
+    /// True if any local directory has the data of this pod.
+    pub fn has_data_of(&self, pod: &str, claim_uid: &str) -> bool {
+        let is_local = |location: &String| self.entries.contains_key(location);
+        self.owners.values().any(|owner| owner == pod)
+            || self
+                .first_claims
+                .iter()
+                .any(|(location, uid)| uid == claim_uid && is_local(location))
+    }
+
+    /// True if a directory has the data of this pod. Older sandboxes recorded only the PVC's UID.
+    pub fn holds_member(&self, node: &str, path: &str, pod: &str, claim_uid: &str) -> bool {
+        let location = location(node, path);
+        match self.owners.get(&location) {
+            Some(owner) => owner == pod,
+            None => self.first_claims.get(&location).is_some_and(|uid| uid == claim_uid),
+        }
     }
 }
 

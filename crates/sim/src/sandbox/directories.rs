@@ -2,10 +2,11 @@
 //! directory exists and is empty.
 
 use serde_json::Value;
-use tsinfra_model::k8s::object::{LABEL_TASK, ObjectKey};
-use tsinfra_model::plan::actions::job::TASK_SCRUB;
+use tsinfra_model::k8s::object::{LABEL_TASK, ObjectKey, annotation};
+use tsinfra_model::plan::actions::job::{NodeDirectory, TASK_SCRUB};
 
 use super::cluster::{SimCluster, location};
+use super::controllers::volumes::BOUND_BY_CONTROLLER;
 use super::values::{label, list, node_name, pod_claims, text, uid};
 
 /// Why a pod cannot use a directory. The messages are the kubelet's and the helper script's.
@@ -23,6 +24,20 @@ pub(super) enum DirectoryError {
     MissingLocalPath { volume: String, path: String },
     #[error("it is not empty: it holds {entry}")]
     NotEmpty { entry: String },
+    #[error("it is empty")]
+    Empty,
+    #[error("it holds an unfinished copy")]
+    UnfinishedCopy,
+    #[error("it does not hold the data of {member}")]
+    OtherData { member: String },
+    #[error("cannot use the old directory: {0}")]
+    OldDirectory(Box<Self>),
+    #[error("the new directory is not empty: it holds {entry}")]
+    NewNotEmpty { entry: String },
+    #[error("cannot connect to the other Job")]
+    NoPeer,
+    #[error("the sending Job failed")]
+    SenderFailed,
 }
 
 impl SimCluster {
@@ -40,6 +55,18 @@ impl SimCluster {
     pub fn clear_directory(&mut self, node: &str, path: &str) {
         self.directories.missing.remove(&location(node, path));
         self.directories.clear(&location(node, path));
+    }
+
+    /// Takes the directories of one node to another, as a rename or a move of its disks does.
+    pub fn move_disks(&mut self, from: &str, to: &str) {
+        let prefix = location(from, "");
+        let used = Vec::from_iter(self.directories.entries.keys().cloned());
+
+        for old in used {
+            let Some(path) = old.strip_prefix(&prefix) else { continue };
+            self.directories.copy(&old, &location(to, path));
+            self.directories.clear(&old);
+        }
     }
 }
 
@@ -76,15 +103,40 @@ pub(super) fn mark_written(cluster: &mut SimCluster, key: &ObjectKey, pod: &Valu
     let node = node_name(pod);
     for (_, path) in local_volumes(cluster, key, pod) {
         if cluster.directories.first_entry(node, &path).is_none() {
-            cluster.add_directory_entry(node, &path, "data");
+            fill(cluster, node, &path, &key.name);
         }
     }
+
     for claim in pod_claims(key, pod) {
-        let uid = cluster.get(&claim).map(|claim| text(claim, "/metadata/uid").to_owned());
-        if let Some((location, uid)) = data_location(cluster, pod, &claim).zip(uid) {
-            cluster.directories.first_claims.entry(location).or_insert(uid);
-        }
+        let Some(location) = data_location(cluster, pod, &claim) else { continue };
+        let Some(live) = cluster.get(&claim) else { continue };
+
+        // A volume that was created for a used PVC must not inherit the PVC's data.
+        let is_moved = cluster.bound_volume(live).is_some_and(|volume| {
+            volume["spec"]["local"].is_object()
+                && volume["spec"]["claimRef"].is_object()
+                && annotation(volume, BOUND_BY_CONTROLLER).is_none()
+        });
+        let id = if is_moved { format!("{}@{location}", uid(live)) } else { uid(live).to_owned() };
+        cluster.directories.first_claims.entry(location).or_insert(id);
     }
+}
+
+fn fill(cluster: &mut SimCluster, node: &str, path: &str, pod: &str) {
+    cluster.add_directory_entry(node, path, "data");
+    cluster.directories.owners.insert(location(node, path), pod.to_owned());
+}
+
+/// Records that a directory of a copied cluster has the data of a PVC.
+pub(super) fn assume_data(
+    cluster: &mut SimCluster,
+    directory: &NodeDirectory,
+    pod: &str,
+    claim_uid: &str,
+) {
+    let NodeDirectory { node, path } = directory;
+    fill(cluster, node, path, pod);
+    cluster.directories.first_claims.insert(location(node, path), claim_uid.to_owned());
 }
 
 /// Returns an ID for the data behind a pod's PVC: the UID of the PVC that first wrote the data.

@@ -69,6 +69,7 @@ impl SimCluster {
             cluster.insert(&key, state.to_config_map(), FIELD_MANAGER);
         }
         keep_observed_revisions(&mut cluster);
+        cluster.assume_directories(observed);
         cluster.start_copied_pods();
         cluster.clock_ms += OBSERVED_AGE_MS;
         for pod in cluster.keys_of(Kind::Pod) {

@@ -75,7 +75,7 @@ impl Prerequisites {
         }
         for cluster in stack.clusters.values() {
             prerequisites.has_zones |= cluster.spread == Some(Spread::Zone);
-            let own = cluster.pools.values().filter(|_| cluster.spread == Some(Spread::Node));
+            let own = cluster.pools.values().filter(|pool| cluster.separates_members(pool));
             let groups = own.map(|pool| (pool.pod.node_selector.clone(), pool.nodes as usize));
             prerequisites.node_groups.extend(groups);
         }

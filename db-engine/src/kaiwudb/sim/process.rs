@@ -12,7 +12,9 @@ use crate::placement::replica_map::{Load, LoadError};
 use crate::process::{DatabaseProcess, Simulation};
 use crate::statement::{Answer, Statement};
 use crate::topology::{host, strip_port};
-use crate::workload::{NODE_VARIABLE, NODE_ZONES_VARIABLE, POOL_VARIABLE, ZONE_VARIABLE};
+use crate::workload::{
+    NODE_LOCALITY, NODE_VARIABLE, NODE_ZONES_VARIABLE, POOL_VARIABLE, ZONE_VARIABLE,
+};
 
 impl Simulation for KaiwudbSim {
     fn adopt_topology(&mut self, observed: &Topology, now_ms: u64) {
@@ -39,6 +41,11 @@ impl Simulation for KaiwudbSim {
             let prefix = format!("{}=", process.value(NODE_VARIABLE));
             let mut entries = process.value(NODE_ZONES_VARIABLE).split(' ');
             zone = entries.find_map(|entry| entry.strip_prefix(&prefix)).unwrap_or_default();
+        }
+        let node = format!("{NODE_LOCALITY}{}", process.value(NODE_VARIABLE));
+        let argument = format!("--locality={NODE_LOCALITY}");
+        if process.arguments.iter().any(|word| word.starts_with(&argument)) {
+            zone = &node;
         }
         match zone {
             "" => self.zones.remove(&process.address),

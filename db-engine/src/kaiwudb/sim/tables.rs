@@ -113,7 +113,9 @@ fn nodes(sim: &KaiwudbSim) -> Vec<Vec<Value>> {
             json!(since),
             json!(match sim.variant {
                 _ if sim.compute_nodes.contains(&node.address) => LOCALITY.to_owned(),
-                _ if let Some(zone) = sim.zones.get(&node.address) => format!("zone={zone}"),
+                _ if let Some(zone) = sim.zones.get(&node.address) => {
+                    if zone.contains('=') { zone.clone() } else { format!("zone={zone}") }
+                }
                 KaiwudbVariant::Kwdb => format!("region=NODE{id}"),
                 _ => String::new(),
             }),

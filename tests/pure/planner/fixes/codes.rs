@@ -3,6 +3,7 @@
 use db_engine::placement::replica_map::Load;
 use serde_json::json;
 use tsinfra::permissions::missing;
+use tsinfra::plan::actions::volume::node_affinity;
 
 use super::super::injected_faults::*;
 use super::super::required_permissions::RestrictedWorld;
@@ -50,6 +51,22 @@ fn lose_data_node(user: &mut User) -> &mut User {
         .add_prerequisites(&Prerequisites::for_stack(&stack(&with_dedicated_config_nodes(LOCAL))));
     user.apply().inject(delete_iotdb_host).consents.push("Pod/tsdb/history-data-1".to_owned());
     user
+}
+
+/// Creates the StorageClass `paths`, with `hostPath` volumes that have no node affinity.
+fn create_host_paths(world: &Sandbox, _: &Stack) {
+    let class = json!({ "provisioner": "kubernetes.io/no-provisioner", "reclaimPolicy": "Retain" });
+    create(world, ObjectKey::cluster_scoped(Kind::StorageClass, "paths"), class);
+
+    for number in 0..5 {
+        let volume = json!({ "spec": {
+            "capacity": { "storage": "1Ti" }, "accessModes": ["ReadWriteOnce"], "storageClassName": "paths",
+            "persistentVolumeReclaimPolicy": "Retain", "hostPath": { "path": format!("/srv/{number}") },
+        } });
+        let key = ObjectKey::cluster_scoped(Kind::PersistentVolume, format!("dir-{number}"));
+        create(world, key, volume);
+    }
+    rest(world, 10);
 }
 
 /// Provokes the refusal code under test, then follows its fix.
@@ -172,6 +189,13 @@ pub(super) fn provoke_and_fix(user: &mut User) -> &mut User {
             user.consents.push("Pod/tsdb/history-data-1".to_owned());
             user.apply().consents.clear();
             user.edit_stack("8Gi", "9Gi")
+        }
+        Rule::Move => {
+            user.write_stack(LOCAL).apply().edit_stack("worker-1", "worker-4");
+            user.world.modify_cluster(|cluster| cluster.set_cordon("worker-4", true));
+            user.expect_fix("uncordon the node");
+            user.world.modify_cluster(|cluster| cluster.set_cordon("worker-4", false));
+            user
         }
         Rule::Moved => {
             user.write_stack(TWO_CLUSTERS)
@@ -347,6 +371,24 @@ pub(super) fn provoke_and_fix(user: &mut User) -> &mut User {
             user.inject(|world, stack| {
                 drop(apply_all(world, &Task::repair(world, stack, None)))
             })
+        }
+        Rule::Unpinned => {
+            user.write_stack(TDENGINE).edit_stack("\"delete\"", "\"retain\"");
+            user.edit_stack("provisioner = \"sandbox.tsinfra.dev\"", "class = \"paths\"");
+            user.inject(create_host_paths).apply();
+            let world = user.world.snapshot();
+            let spec = |kind, name| {
+                world.get(&within(kind, name)).unwrap()["spec"].clone()
+            };
+            let fewer = json!({ "spec": { "replicas": 2 } });
+            edit(&user.world, "kubectl", &within(Kind::StatefulSet, "power-data"), fewer);
+
+            user.wait().apply().expect_fix("kubectl");
+            let node = spec(Kind::Pod, "power-data-2")["nodeName"].as_str().map(node_affinity);
+            let volume = spec(Kind::PersistentVolumeClaim, "data-power-data-2")["volumeName"].clone();
+            let volume = ObjectKey::cluster_scoped(Kind::PersistentVolume, volume.as_str().unwrap());
+            edit(&user.world, "kubectl", &volume, json!({ "spec": { "nodeAffinity": node } }));
+            user.apply()
         }
         Rule::Upgrade => user
             .write_stack(TDENGINE)

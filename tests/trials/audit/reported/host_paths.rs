@@ -88,7 +88,7 @@ fn member_that_is_down_starts_only_after_its_volume_is_pinned() {
 
         let run = site.attempt(Command::Apply, &[]);
         let [refusal] = run.refusals.as_slice() else { panic!("{}", site.report("one refusal")) };
-        assert_eq!(refusal.rule, Rule::Node);
+        assert_eq!(refusal.rule, Rule::Unpinned);
         assert!(matches!(refusal.fixes[..], [Fix::Kubectl(KubectlCall::Pin(_))]));
 
         site.follow_advice();

@@ -14,6 +14,7 @@ view! {
     PodView {
         spec: Option<&'a Value> = "/spec",
         node_name: Option<&'a str> = "/spec/nodeName",
+        address: Option<&'a str> = "/status/podIP",
         subdomain: Option<&'a str> = "/spec/subdomain",
         has_host_processes: bool = "/spec/hostPID",
         node_selector: Option<&'a Value> = "/spec/nodeSelector",

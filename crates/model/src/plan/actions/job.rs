@@ -1,5 +1,7 @@
-//! Status and precondition checks for Jobs that prepare or wipe directories. Callers delete a Job
+//! Status and precondition checks for Jobs that work in a node's directory. Callers delete a Job
 //! by the UID that was checked.
+
+use std::fmt;
 
 use serde_json::{Value, json};
 
@@ -7,16 +9,33 @@ use super::ObjectChanged;
 use crate::k8s::object::{LABEL_HOSTNAME, Labels, ObjectKey};
 use crate::k8s::views::{JobView, ObjectView};
 use crate::observed::LiveObject;
+use crate::plan::step::JobPeer;
 
 pub const TASK_PREPARE: &str = "prepare";
 
 pub const TASK_SCRUB: &str = "scrub";
+
+/// Checks that a directory holds a member's data.
+pub const TASK_VERIFY: &str = "verify";
+
+pub const TASK_SEND: &str = "send";
+
+pub const TASK_RECEIVE: &str = "receive";
+
+/// The annotation through which a Job's pod gets [`JobPeer::endpoint`].
+pub const ANNOTATION_PEER: &str = "tsinfra.dev/peer";
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct NodeDirectory {
     /// The node's host name.
     pub node: String,
     pub path: String,
+}
+
+impl fmt::Display for NodeDirectory {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} on {}", self.path, self.node)
+    }
 }
 
 impl NodeDirectory {
@@ -44,9 +63,20 @@ pub fn resume_patch(
     key: &ObjectKey,
     live: &Value,
     labels: &Labels,
+    peer: Option<&JobPeer>,
 ) -> Result<Option<Value>, ObjectChanged> {
     check_labels(key, live, labels)?;
-    Ok(JobView(live).is_suspended().then(|| json!({ "spec": { "suspend": false } })))
+    if !JobView(live).is_suspended() {
+        return Ok(None);
+    }
+
+    // Kubernetes accepts new annotations for the pods of a Job that has never started.
+    let mut patch = json!({ "spec": { "suspend": false } });
+    if let Some(peer) = peer {
+        patch["spec"]["template"]["metadata"]["annotations"][ANNOTATION_PEER] =
+            json!(peer.endpoint);
+    }
+    Ok(Some(patch))
 }
 
 fn check_labels(key: &ObjectKey, live: &Value, labels: &Labels) -> Result<(), ObjectChanged> {

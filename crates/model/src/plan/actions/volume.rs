@@ -17,6 +17,9 @@ use crate::k8s::views::{ObjectView, VolumeView};
 /// finalizer from a retained volume, and adds it only to a bound one.
 pub const PROVISIONER_FINALIZER: &str = "external-provisioner.volume.kubernetes.io/finalizer";
 
+/// Keeps a deleted PersistentVolume while it is bound.
+pub const PROTECTION_FINALIZER: &str = "kubernetes.io/pv-protection";
+
 /// Marks a retained volume that had [`PROVISIONER_FINALIZER`]. A provisioner that does not use the
 /// finalizer might never remove it, so other volumes must not get it.
 const ANNOTATION_HAD_FINALIZER: &str = "tsinfra.dev/had-provisioner-finalizer";
@@ -123,6 +126,36 @@ pub fn pin_patch(
         return Err(ObjectChanged::new(key, "has a different node affinity now"));
     }
     Ok(Some(json!({ "spec": { "nodeAffinity": node_affinity(hostname) } })))
+}
+
+/// Checks that the deletion of a bound volume leaves its data.
+pub fn check_unbind(
+    key: &ObjectKey,
+    live: &Value,
+    uid: &str,
+    claim: &str,
+) -> Result<(), ObjectChanged> {
+    check_uids(key, live, uid, claim)?;
+    if VolumeView(live).reclaim_policy() != Some("Retain") {
+        return Err(ObjectChanged::new(key, "no longer has the reclaim policy Retain"));
+    }
+    Ok(())
+}
+
+/// Returns the merge patch that completes the deletion of a bound volume. Kubernetes restores the
+/// finalizer of a volume that is not being deleted, so this patch follows the deletion.
+pub fn unbind_patch(
+    key: &ObjectKey,
+    live: &Value,
+    uid: &str,
+    claim: &str,
+) -> Result<Option<Value>, ObjectChanged> {
+    check_unbind(key, live, uid, claim)?;
+
+    let mut finalizers = Vec::from_iter(ObjectView(live).finalizers());
+    let count = finalizers.len();
+    finalizers.retain(|name| *name != PROTECTION_FINALIZER);
+    Ok((finalizers.len() < count).then(|| json!({ "metadata": { "finalizers": finalizers } })))
 }
 
 /// Returns the node affinity of a volume that only the node with this hostname can mount.

@@ -85,6 +85,14 @@ pub enum Action {
         /// The `kubernetes.io/hostname` of the node that holds the data.
         hostname: String,
     },
+    /// Delete a bound local volume, and remove the finalizer that would keep it. Its PVC and its
+    /// directory remain. Kubernetes schedules no pod with that PVC until a volume has the name again.
+    Unbind {
+        volume: ObjectKey,
+        uid: String,
+        /// The UID of the PVC that the volume must be bound to.
+        claim: String,
+    },
     /// Reserve a released volume for the next PVC with the name in its `claimRef`, by a merge patch
     /// with UID and resource version preconditions.
     Reserve {
@@ -146,6 +154,8 @@ pub enum Action {
         job: ObjectKey,
         /// The labels that the Job must have.
         labels: Labels,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        peer: Option<JobPeer>,
     },
     /// Delete a completed helper Job that this plan created. The UID is unknown at planning time,
     /// so the Job is read, checked with [`crate::plan::actions::job::completed_uid`], and deleted
@@ -224,6 +234,16 @@ pub enum Action {
     Await,
 }
 
+/// The running Job to which a resumed Job connects.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct JobPeer {
+    pub job: ObjectKey,
+    /// The IP address and the UID of that Job's pod. The executor reads them just before the action.
+    #[serde(skip)]
+    pub endpoint: String,
+}
+
 /// How to stop a pod, or the pods of a StatefulSet, if their own grace period does not fit. A pod
 /// from another tool can have too short a period, and its first process may not forward signals.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -273,6 +293,7 @@ impl Action {
             | Self::Hold { volume: object, .. }
             | Self::SetReclaim { volume: object, .. }
             | Self::Pin { volume: object, .. }
+            | Self::Unbind { volume: object, .. }
             | Self::Reserve { volume: object, .. }
             | Self::Purge { volume: object, .. }
             | Self::ResumeJob { job: object, .. }
@@ -313,6 +334,7 @@ impl Action {
             Self::Delete { object, .. } if object.kind == Kind::Job => kind_rank(object.kind),
             Self::Delete { object, .. }
             | Self::DeleteEmptySet { object, .. }
+            | Self::Unbind { volume: object, .. }
             | Self::Restart { pod: object, .. }
             | Self::ForceDeletePod { pod: object, .. } => 200 - kind_rank(object.kind),
             Self::Purge { .. } => 300,

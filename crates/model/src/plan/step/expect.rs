@@ -153,6 +153,10 @@ pub enum Expect {
     Present {
         object: ObjectKey,
     },
+    /// The pod does not exist or has no node, so its member writes to no directory.
+    Unscheduled {
+        object: ObjectKey,
+    },
     /// A pod, identified by its UID, is not ready or no longer exists.
     #[serde(rename = "away")]
     NotReady {
@@ -179,6 +183,7 @@ impl Expect {
             | Self::Gone { object }
             | Self::ReplicasAtMost { object, .. }
             | Self::Present { object }
+            | Self::Unscheduled { object }
             | Self::OthersRunning { object, .. }
             | Self::MemberLost { object, .. }
             | Self::MemberUnreachable { object, .. }
@@ -203,6 +208,7 @@ impl Expect {
                 | Self::Gone { .. }
                 | Self::ReplicasAtMost { .. }
                 | Self::Present { .. }
+                | Self::Unscheduled { .. }
                 | Self::OthersRunning { .. }
                 | Self::MemberLost { .. }
                 | Self::MemberUnreachable { .. }

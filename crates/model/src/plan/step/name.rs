@@ -90,6 +90,11 @@ pub enum StepName<'a> {
     Reclaim(&'a ObjectKey),
     /// Ties the `hostPath` volume of a PVC to its node.
     Pin(&'a ObjectKey),
+    /// Labels a PVC while its data moves to another directory.
+    MarkMoving(&'a ObjectKey),
+    UnmarkMoving(&'a ObjectKey),
+    /// Deletes a volume while its PVC stays.
+    Unbind(&'a ObjectKey),
     /// Reserves the released volume of a deleted PVC for its successor.
     Reserve(&'a ObjectKey),
     /// Waits until a volume is released, after an earlier run deleted its PVC.
@@ -168,6 +173,9 @@ impl From<StepName<'_>> for StepId {
             StepName::Patch(object) => object_id("patch", object),
             StepName::Hold(claim) => object_id("hold", claim),
             StepName::Reserve(claim) => object_id("reserve", claim),
+            StepName::MarkMoving(claim) => object_id("moving", claim),
+            StepName::UnmarkMoving(claim) => object_id("moved", claim),
+            StepName::Unbind(volume) => object_id("unbind", volume),
             StepName::Pin(claim) => object_id("pin", claim),
             StepName::Reclaim(claim) => object_id("reclaim", claim),
             StepName::Released(volume) => object_id("released", volume),

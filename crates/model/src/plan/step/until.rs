@@ -69,6 +69,10 @@ pub enum Until {
         /// The StatefulSet or Job.
         object: ObjectKey,
     },
+    /// The container of the Job's pod is running.
+    JobRunning {
+        object: ObjectKey,
+    },
     #[serde(rename = "finished")]
     JobCompleted {
         object: ObjectKey,

@@ -20,7 +20,7 @@ pub(super) const PREFERRED: &str = "ScheduleAnyway";
 /// Adds the spread rules to a StatefulSet's manifest, which already has the constraint on host
 /// names.
 pub(in crate::desired) fn add(manifest: &mut Value, input: PoolInput<'_>) {
-    let PoolInput { observed, cluster, set, .. } = input;
+    let PoolInput { observed, cluster, pool, set, .. } = input;
     let selector = manifest["spec"]["selector"].clone();
     let term = |key: &str| json!({ "topologyKey": key, "labelSelector": selector });
     let live = live_template(observed, set);
@@ -42,9 +42,11 @@ pub(in crate::desired) fn add(manifest: &mut Value, input: PoolInput<'_>) {
     }
     let Some(spread) = cluster.spread else { return };
     template["metadata"]["annotations"][ANNOTATION_SPREAD] = json!(spread.as_str());
-    if spread == Spread::Node {
+    if cluster.separates_members(pool) {
         let terms = &mut template["spec"]["affinity"]["podAntiAffinity"];
         push(&mut terms["requiredDuringSchedulingIgnoredDuringExecution"], term(LABEL_HOSTNAME));
+    }
+    if spread == Spread::Node {
         return;
     }
     let constraints = &mut template["spec"]["topologySpreadConstraints"];
@@ -97,6 +99,16 @@ pub fn is_applied(observed: &Observed, set: &ObjectKey, spread: Spread) -> bool 
     let applied =
         live_template(observed, set).and_then(|template| annotation(template.0, ANNOTATION_SPREAD));
     applied == Some(spread.as_str())
+}
+
+/// True if a pool's running pods admit no other member on their nodes, because of `spread`.
+pub fn are_members_separated(observed: &Observed, set: &ObjectKey) -> bool {
+    let Some(live) = live_template(observed, set) else { return false };
+    let terms = &live.0["spec"]["affinity"]["podAntiAffinity"];
+    let required = terms["requiredDuringSchedulingIgnoredDuringExecution"].as_array();
+
+    is_applied(observed, set, Spread::Node)
+        && required.into_iter().flatten().any(|term| term["topologyKey"] == LABEL_HOSTNAME)
 }
 
 /// Returns the zone that a pod template's node selector requires.

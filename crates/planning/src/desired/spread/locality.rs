@@ -1,4 +1,4 @@
-//! Passes the zone of a member's node to a database that places its own replicas.
+//! Passes a member's node, or the zone of that node, to a database that places its own replicas.
 //!
 //! A pod cannot read its Node. If Kubernetes does not copy the zone label to the pod, the start
 //! command finds its node in a list in the state's ConfigMap. The kubelet reads that list at each
@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use db_engine::drivers::driver;
-use db_engine::workload::{NODE_VARIABLE, NODE_ZONES_VARIABLE, ZONE_VARIABLE};
+use db_engine::workload::{NODE_LOCALITY, NODE_VARIABLE, NODE_ZONES_VARIABLE, ZONE_VARIABLE};
 use serde_json::{Value, json};
 use tsinfra_model::inventory::NODE_ZONES_KEY;
 use tsinfra_model::k8s::object::{Kind, LABEL_ZONE};
@@ -28,13 +28,41 @@ pub fn zone_argument(cluster: &Cluster, pool: &Pool) -> Option<&'static str> {
     if cluster.spread != Some(Spread::Zone) || !pool.role.stores_data() {
         return None;
     }
-    driver(cluster.engine).info().zone_argument
+    driver(cluster.engine).info().locality_argument
+}
+
+/// Returns the start of the argument that passes the node, if the pool's members need one. The
+/// argument replaces a default that users may rely on, so only shared nodes justify it.
+pub fn node_argument(cluster: &Cluster, pool: &Pool) -> Option<&'static str> {
+    let is_shared = |pool: &Pool| pool.share_nodes && pool.role.stores_data();
+    if cluster.spread != Some(Spread::Node)
+        || !pool.role.stores_data()
+        || !cluster.pools.values().any(is_shared)
+    {
+        return None;
+    }
+    driver(cluster.engine).info().locality_argument
+}
+
+pub(in crate::desired) fn pass(template: &mut Value, input: PoolInput<'_>) {
+    pass_zone(template, input);
+
+    let Some(argument) = node_argument(input.cluster, input.pool) else { return };
+    let Some(main) = main_container(template) else { return };
+    push(&mut main["command"], json!(format!("{argument}{NODE_LOCALITY}$({NODE_VARIABLE})")));
+    push(&mut main["env"], pod_field(NODE_VARIABLE, "spec.nodeName"));
+}
+
+fn main_container(template: &mut Value) -> Option<&mut Value> {
+    let name = PodView(template).main_container()?.0["name"].clone();
+    containers_mut(template).find(|container| container["name"] == name)
 }
 
 /// Appends the zone to the database's command. If the zone is unknown, the shell omits it.
-pub(in crate::desired) fn pass_zone(template: &mut Value, input: PoolInput<'_>) {
+fn pass_zone(template: &mut Value, input: PoolInput<'_>) {
     let Some(argument) = zone_argument(input.cluster, input.pool) else { return };
-    let mut script = format!("exec \"$@\" ${{{ZONE_VARIABLE}:+\"{argument}${ZONE_VARIABLE}\"}}");
+    let mut script =
+        format!("exec \"$@\" ${{{ZONE_VARIABLE}:+\"{argument}zone=${ZONE_VARIABLE}\"}}");
     let variables = if let Some(zone) = selected_zone(PodView(template)) {
         vec![json!({ "name": ZONE_VARIABLE, "value": zone })]
     } else {
@@ -52,8 +80,7 @@ pub(in crate::desired) fn pass_zone(template: &mut Value, input: PoolInput<'_>) 
     let Some(main) = PodView(template).main_container() else { return };
     let shell = ["/bin/sh", "-c", &script, "sh"].map(Value::from);
     let command: Value = shell.into_iter().chain(main.command().cloned()).collect();
-    let name = main.0["name"].clone();
-    if let Some(container) = containers_mut(template).find(|container| container["name"] == name) {
+    if let Some(container) = main_container(template) {
         container["command"] = command;
         for variable in variables {
             push(&mut container["env"], variable);
@@ -98,4 +125,11 @@ pub fn node_zones(stack: &Stack, observed: &Observed) -> Option<BTreeMap<String,
         zones.insert(key.name.clone(), zone.to_owned());
     }
     Some(zones)
+}
+
+/// True if a pod's command has the argument of [`node_argument`].
+pub fn passes_node(pod: PodView<'_>) -> bool {
+    let suffix = format!("={NODE_LOCALITY}$({NODE_VARIABLE})");
+    let words = pod.main_container().into_iter().flat_map(|main| main.command());
+    words.filter_map(Value::as_str).any(|word| word.ends_with(&suffix))
 }

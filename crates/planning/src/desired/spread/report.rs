@@ -102,13 +102,21 @@ pub fn warnings<'a>(
         let spread = stack.clusters.get(name).and_then(|cluster| cluster.spread);
         for pool in &cluster.pools {
             let set = &pool.stateful_set;
-            all.extend(crowding(desired, observed, name, pool).map(|crowding| SpreadWarning {
+            let declared =
+                stack.clusters.get(name).and_then(|cluster| cluster.pools.get(&pool.name));
+            let is_wanted = |crowding: &Crowding<'_>| {
+                declared.is_some_and(|pool| pool.share_nodes)
+                    && crowding.level == Spread::Node
+                    && crowding.moves.is_empty()
+            };
+            let found = crowding(desired, observed, name, pool).filter(|found| !is_wanted(found));
+            all.extend(found.map(|crowding| SpreadWarning {
                 set,
                 text: describe(&crowding, desired, observed, spread),
                 is_for_plans: !crowding.moves.is_empty() || spread == Some(crowding.level),
             }));
             // For another engine, a variable of the same name comes from the user's patch.
-            if driver(cluster.database.engine).info().zone_argument.is_none() {
+            if driver(cluster.database.engine).info().locality_argument.is_none() {
                 continue;
             }
             let text = missing_zones(observed, name, pool);

@@ -10,3 +10,5 @@ pub mod retained_data;
 pub mod missing_volumes;
 pub mod free_volumes;
 pub mod stranded;
+pub mod displaced;
+pub mod member_moves;

@@ -84,6 +84,9 @@ fn vacate_node(input: &PlanInput<'_>, plan: &mut PlanDraft) {
             summarize_names(&later)
         ));
     }
+    if plan.findings.is_refused() {
+        plan.findings.merge(vacating::suggest_move(input, node, &all));
+    }
     // An interrupted run may have left the PVCs of a re-created member without their IDs.
     if all.is_empty() {
         label_claims::steps(input, plan);

@@ -7,6 +7,7 @@ use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::selection::Selection;
 
 use crate::planner::draft::PlanDraft;
+use crate::planner::facts::storage::member_moves;
 use crate::planner::findings::Changes;
 use crate::planner::input::PlanInput;
 use crate::planner::phases::{apply, maintenance};
@@ -50,7 +51,10 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection)
 }
 
 fn converge(input: &PlanInput<'_>, plan: &mut PlanDraft) {
-    let (changes, found) = rules::before_steps(input);
+    let (mut changes, found) = rules::before_steps(input);
+    for volume in member_moves::postponed_destinations(input) {
+        changes.remove(volume);
+    }
     plan.renewals = repairs::renewals(input, &changes);
     plan.changes.extend(changes);
     plan.findings.merge(found);

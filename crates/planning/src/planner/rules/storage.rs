@@ -17,3 +17,4 @@ pub mod retained_deletion;
 pub mod shared_mounts;
 pub mod unpinned;
 pub mod reclaim;
+pub mod member_moves;

@@ -1,4 +1,4 @@
-//! Steps that prepare, expand, label and recycle volumes.
+//! Steps that prepare, expand, label, move and recycle volumes.
 
 pub mod helper_job;
 pub mod expand_storage;
@@ -9,3 +9,5 @@ pub mod reclaim_policy;
 pub mod pin_volumes;
 pub mod rebind;
 pub mod unprovisioned;
+pub mod copy_directory;
+pub mod move_member;

@@ -304,6 +304,7 @@ pub fn until(until: &Until) -> String {
         }
         Until::Gone { .. } | Until::UidGone { .. } => "the object no longer exists".to_owned(),
         Until::Recreated { .. } => "the pod is re-created from the latest template".to_owned(),
+        Until::JobRunning { .. } => "the Job's pod is running".to_owned(),
         Until::JobCompleted { .. } => "the Job has completed".to_owned(),
         Until::PodsGone { object } if object.kind == Kind::Job => {
             "the Job and its pods are deleted".to_owned()

@@ -9,7 +9,7 @@ use tsinfra_planning::model::tolerance::SEPARATE_POOLS;
 use tsinfra_planning::model::tolerance::deployment::{Deployment, PlacedGroup};
 use tsinfra_planning::model::tolerance::loss::LossImpact;
 use tsinfra_planning::model::tolerance::outage::AssumedOutage;
-use tsinfra_planning::model::tolerance::{FailureTolerance, Survival};
+use tsinfra_planning::model::tolerance::{FailureTolerance, Survival, describe_spread_edit};
 
 use crate::render::text::{escape_untrusted, wrap};
 
@@ -62,8 +62,9 @@ pub(super) fn text(deployment: &Deployment<'_>, spread: Option<Spread>) -> Strin
         if kind == Spread::Node && deployment.has_colocated_pools(impact) {
             text += &detail(&format!("Members of different pools share a node. {SEPARATE_POOLS}."));
         } else if spread.is_none() {
+            let edit = describe_spread_edit(deployment, kind);
             text += &detail(&format!(
-                "Replicas or voters share a {domain}. To keep them apart, set `spread = \"{domain}\"`."
+                "Replicas or voters share a {domain}. To keep them apart, {edit}."
             ));
         }
     }

@@ -63,6 +63,7 @@ pub(crate) fn describe_action(action: &Action) -> String {
         Action::Restart { pod, .. } => format!("restart the process in {pod}"),
         Action::Hold { volume, .. } => format!("hold {volume}"),
         Action::Pin { volume, hostname, .. } => format!("pin {volume} to {hostname}"),
+        Action::Unbind { volume, .. } => format!("unbind {volume}"),
         Action::Reserve { volume, .. } => format!("reserve {volume}"),
         Action::SetReclaim { volume, policy, .. } => format!("set {volume} to {policy}"),
         Action::Relabel { object, .. } => format!("relabel {object}"),

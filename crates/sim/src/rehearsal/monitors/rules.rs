@@ -2,8 +2,10 @@
 //! simulated event, and report each violation once.
 
 mod backups;
+mod data_location;
 mod directories;
 mod quorum;
+mod retention;
 mod rows;
 mod separation;
 mod shutdown;
@@ -27,6 +29,7 @@ use tsinfra_model::plan::step::Action;
 use tsinfra_model::stack::addresses::{RenameMap, ResourceAddress};
 use tsinfra_model::stack::{Cluster as Declared, Reclaim, Stack};
 use tsinfra_planning::planner::facts::membership::residents::VACATING;
+use tsinfra_planning::planner::facts::storage::claims::deletion_consent_for;
 use tsinfra_planning::survey::names::with_initial_names;
 
 use crate::rehearsal::monitors::queries::{
@@ -122,12 +125,12 @@ impl SafetyMonitor {
     ) {
         let renames = StoredNames::read(cluster, stack).renames;
         for consent in consents {
-            let name = consent
-                .strip_prefix("cluster.")
-                .and_then(|rest| rest.strip_suffix(".delete-volumes"));
-            let address =
-                name.map(|name| renames.original_address(&ResourceAddress::cluster(name)));
-            self.discarded_clusters.extend(address.map(|address| address.name().to_owned()));
+            let name = consent.split('.').nth(1).unwrap_or_default();
+            let address = ResourceAddress::cluster(name);
+            if *consent == deletion_consent_for(&address) {
+                let original = renames.original_address(&address);
+                self.discarded_clusters.insert(original.name().to_owned());
+            }
         }
 
         self.retained_claims.clear();
@@ -185,6 +188,7 @@ impl SafetyMonitor {
             Action::Create { manifest, .. } => {
                 self.check_create(cluster, object);
                 self.check_volume_create(cluster, object, manifest);
+                self.check_bound_volume(cluster, object, manifest);
             }
             Action::Update { manifest, .. } => self.check_update(cluster, actor, object, manifest),
             Action::Delete { .. }
@@ -202,7 +206,10 @@ impl SafetyMonitor {
                 self.foreign.remove(object);
             }
             Action::ResumeJob { .. } => {
-                live.inspect(|job| self.check_wipe(cluster, actor, job));
+                if let Some(job) = live {
+                    self.check_wipe(cluster, actor, job);
+                    self.check_last_copy(cluster, object, job);
+                }
             }
             Action::Orphan { .. } => self.check_orphan(cluster, object),
             Action::Scale { to, .. } => self.check_scale(cluster, actor, object, u64::from(*to)),
@@ -212,6 +219,7 @@ impl SafetyMonitor {
             | Action::Hold { .. }
             | Action::SetReclaim { .. }
             | Action::Pin { .. }
+            | Action::Unbind { .. }
             | Action::Reserve { .. }
             | Action::Identify { .. }
             | Action::DeleteCompletedJob { .. }
@@ -372,6 +380,7 @@ impl SafetyMonitor {
             Kind::PersistentVolumeClaim => self.check_claim_delete(cluster, actor, object, live),
             Kind::Pod => {
                 let known = actor.known(cluster);
+                self.check_unpinned_pod(known, actor, object, live);
                 // No StatefulSet would re-create the pod, and the database no longer lists it.
                 let is_removed = is_orphaned(live) && is_unlisted(known, object, live);
                 if self.has_incompatible_version(cluster, object, live) {
@@ -387,7 +396,8 @@ impl SafetyMonitor {
             Kind::PersistentVolume => {
                 let bound = text(live, "/status/phase") == "Bound";
                 let keeps = self.retained_tiers.contains(label(live, LABEL_TIER));
-                let is_cleared = actor.may_delete && directories::is_wiped(cluster, live);
+                let is_cleared = actor.may_delete && directories::is_wiped(cluster, live)
+                    || directories::has_bound_twin(cluster, object, live);
                 if bound || keeps && holds_data(live) && !is_cleared {
                     self.report(format!("rule 8: {object} is deleted although it holds data"));
                 }
@@ -530,42 +540,6 @@ impl SafetyMonitor {
         let version = self.lease(cluster).map(|lease| text(lease, "/metadata/resourceVersion"));
         if version.is_some_and(|version| version != self.lock_written.0) {
             self.lock_written = (version.unwrap_or_default().to_owned(), cluster.clock_ms);
-        }
-    }
-
-    /// Rule 8: PVCs in a `retain` tier are not deleted. A removed member's PVC may be deleted, but
-    /// its volume must remain.
-    fn check_retained_claims(&mut self, cluster: &SimCluster) {
-        let mut deleted = BTreeSet::new();
-        for (claim, (claim_uid, volume)) in &self.retained_claims {
-            if cluster.get(claim).map(uid) == Some(claim_uid.as_str()) {
-                continue;
-            }
-            let stays = volume.is_empty() || cluster.volume(volume).is_some();
-            if stays && self.deletable_claims.contains(claim) {
-                deleted.insert(claim.clone());
-            } else {
-                self.violations.insert(format!(
-                    "rule 8: {claim} was deleted although its tier sets `reclaim = \"retain\"`"
-                ));
-            }
-        }
-        self.retained_claims.retain(|claim, _| !deleted.contains(claim));
-        for (key, claim) in cluster.of_kind(Kind::PersistentVolumeClaim) {
-            let is_retained = self.retained_tiers.contains(label(claim, LABEL_TIER))
-                && !self.discarded_clusters.contains(label(claim, LABEL_CLUSTER));
-            if !self.is_ours(claim) || !is_retained {
-                continue;
-            }
-            let claim_uid = uid(claim).to_owned();
-            let name = text(claim, "/spec/volumeName");
-            let kept =
-                self.retained_claims.entry(key.clone()).or_insert((claim_uid, String::new()));
-            name.clone_into(&mut kept.1);
-            if !name.is_empty() && cluster.volume(name).is_none() {
-                self.violations
-                    .insert(format!("rule 8: {key} lost a volume that must be retained"));
-            }
         }
     }
 

@@ -17,7 +17,7 @@ use crate::sandbox::databases::SimMember;
 use crate::sandbox::values::{
     at, is_terminating, items_mut, list, node_name, put, remove_field, text, uid,
 };
-use crate::sandbox::{databases, directories};
+use crate::sandbox::{databases, directories, directory_copy};
 
 /// An image pull fails if the image tag contains this string. For demos and tests.
 const NO_SUCH_IMAGE: &str = "does-not-exist";
@@ -221,9 +221,10 @@ fn advance(cluster: &mut SimCluster, key: &ObjectKey, pod: &Value) {
             databases::notify_started(cluster, key, pod);
         }
         PodStage::Starting if jobs::is_job_pod(pod) && !workers::is_worker(pod) => {
-            match directories::run_helper_task(cluster, pod) {
-                Ok(()) => exit_containers(cluster, key, 0, None),
-                Err(error) => exit_containers(cluster, key, 1, Some(error.to_string())),
+            match directory_copy::run_task(cluster, key, pod) {
+                None => enter_stage(cluster, key, PodStage::Ready),
+                Some(Ok(())) => exit_containers(cluster, key, 0, None),
+                Some(Err(error)) => exit_containers(cluster, key, 1, Some(error.to_string())),
             }
         }
         PodStage::Starting if databases::is_responding(cluster, key, pod) => {

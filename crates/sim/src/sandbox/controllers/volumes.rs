@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use tsinfra_model::k8s::object::{Kind, LABEL_HOSTNAME, LABEL_ZONE, NO_PROVISIONER, ObjectKey};
-use tsinfra_model::plan::actions::volume::{PROVISIONER_FINALIZER, has_provisioner_finalizer};
+use tsinfra_model::plan::actions::volume::{
+    PROTECTION_FINALIZER, PROVISIONER_FINALIZER, has_provisioner_finalizer,
+};
 use tsinfra_model::stack::quantity::parse_milli;
 
 use crate::sandbox::api_server::selectors::{matches_node_selector, topology_domain};
@@ -16,8 +18,7 @@ use crate::sandbox::controllers::stateful_sets::CONTROLLER_MANAGER;
 use crate::sandbox::values::{at, is_terminating, list, node_name, pod_claims, put, text, uid};
 
 const PROVISIONED_BY: &str = "pv.kubernetes.io/provisioned-by";
-const PV_PROTECTION: &str = "kubernetes.io/pv-protection";
-const BOUND_BY_CONTROLLER: &str = "pv.kubernetes.io/bound-by-controller";
+pub(crate) const BOUND_BY_CONTROLLER: &str = "pv.kubernetes.io/bound-by-controller";
 
 /// The volume that an unbound PVC would get if its pod were scheduled on a given node.
 pub(crate) struct ClaimBinding {
@@ -212,7 +213,7 @@ fn provision(
         "metadata": {
             "name": name,
             "annotations": { PROVISIONED_BY: provisioner },
-            "finalizers": [PV_PROTECTION],
+            "finalizers": [PROTECTION_FINALIZER],
         },
         "spec": {
             "accessModes": at(&claim, "/spec/accessModes"),
@@ -225,7 +226,7 @@ fn provision(
         "status": { "phase": "Pending" },
     });
     if text(class, "/reclaimPolicy") == "Delete" {
-        value["metadata"]["finalizers"] = json!([PROVISIONER_FINALIZER, PV_PROTECTION]);
+        value["metadata"]["finalizers"] = json!([PROVISIONER_FINALIZER, PROTECTION_FINALIZER]);
     }
     if let Some(zone) = zone {
         // A cloud's CSI driver provisions the volume in one zone.
@@ -361,7 +362,7 @@ fn reconcile_volume(cluster: &mut SimCluster, key: &ObjectKey) {
     let awaits_driver = has_provisioner_finalizer(volume) && !is_retained;
     if is_retained && has_provisioner_finalizer(volume) {
         cluster.modify("csi-provisioner", key, |volume| {
-            put(volume, &["metadata", "finalizers"], json!([PV_PROTECTION]));
+            put(volume, &["metadata", "finalizers"], json!([PROTECTION_FINALIZER]));
         });
     }
     if is_terminating(volume) && !claim_exists && !awaits_driver {
@@ -373,7 +374,9 @@ fn reconcile_volume(cluster: &mut SimCluster, key: &ObjectKey) {
         "Pending" | "Released" | "Failed" if owner.is_empty() => {
             cluster.set_status(key, &[], json!({ "phase": "Available" }));
         }
-        "Bound" if !claim_exists => {
+        // A volume can be created with the `claimRef` of an existing PVC.
+        "Pending" if claim_exists => cluster.set_status(key, &[], json!({ "phase": "Bound" })),
+        "Pending" | "Bound" if !claim_exists => {
             let status =
                 json!({ "phase": "Released", "lastPhaseTransitionTime": cluster.timestamp() });
             cluster.set_status(key, &[], status);
@@ -460,6 +463,7 @@ impl FreeVolumes {
 
 fn is_free(volume: &Value) -> bool {
     matches!(text(volume, "/status/phase"), "Available" | "Pending")
+        && text(volume, "/spec/claimRef/uid").is_empty()
 }
 
 /// Returns the hostname that a volume is tied to, if there is exactly one.

@@ -22,6 +22,7 @@ use super::database;
 use super::sizes::ReplicaGrowth;
 use super::versions::ReleaseChange;
 use crate::desired::labels::quorum_domain;
+use crate::desired::spread::locality::passes_node;
 use crate::model::cluster::ClusterModel;
 use crate::model::member::MemberModel;
 use crate::model::pool::PoolModel;
@@ -145,7 +146,7 @@ fn reports_pool(pod: PodView<'_>) -> bool {
     pod.main_container().and_then(|main| main.variable(POOL_VARIABLE)).is_some()
 }
 
-/// A database moves replicas when a restart adds or removes a member's zone locality or its excluded
+/// A database moves replicas when a restart adds or removes a member's locality or its excluded
 /// pool, or lets a compute member store data.
 pub fn moves_after_restart(
     cluster: &ClusterModel<'_>,
@@ -154,7 +155,7 @@ pub fn moves_after_restart(
     address: &str,
 ) -> MovedData {
     let knows_zone = |pod: PodView<'_>| {
-        cluster.engine.info().zone_argument.is_some()
+        cluster.engine.info().locality_argument.is_some()
             && pod.main_container().and_then(|main| main.variable(ZONE_VARIABLE)).is_some()
     };
     let changes_role = cluster.engine.info().rebalancing == Rebalancing::Automatic
@@ -164,8 +165,10 @@ pub fn moves_after_restart(
         && cluster.topology.is_some_and(|topology| topology.has_zone(address));
     let changes_pool = cluster.topology.is_some_and(Topology::has_excluded_pools)
         && reports_pool(pod.as_pod()) != reports_pool(pool.template());
+    let changes_locality = has_zone != knows_zone(pool.template())
+        || passes_node(pod.as_pod()) != passes_node(pool.template());
 
-    if has_zone == knows_zone(pool.template()) && !changes_role && !changes_pool {
+    if !changes_locality && !changes_role && !changes_pool {
         MovedData::None
     } else {
         MovedData::UnknownAmount

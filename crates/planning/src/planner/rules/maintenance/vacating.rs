@@ -82,6 +82,31 @@ pub fn check<'a>(
     found
 }
 
+/// Names the alternative for local volumes, which needs neither a drain nor a spare member.
+pub fn suggest_move(
+    input: &PlanInput<'_>,
+    node: VacatedNode<'_>,
+    residents: &[Resident<'_>],
+) -> Findings {
+    let mut found = Findings::default();
+    let pinned = residents.iter().filter(|resident| resident.is_pinned && !resident.is_moving());
+    let volumes =
+        pinned.flat_map(|resident| node_capacity::local_volumes(input, resident.pool.declared));
+    let tiers = BTreeSet::from_iter(
+        volumes.map(|storage| input.stack.tier_address(&storage.tier).to_string()),
+    );
+
+    if !tiers.is_empty() && node.live.is_some() {
+        found.note(format!(
+            "To replace this machine, give {} volumes on a new node instead of {}, and run \
+             `tsinfra apply STACK`. tsinfra then copies each member's files, and drains no member.",
+            Vec::from_iter(tiers).join(" and "),
+            node.name
+        ));
+    }
+    found
+}
+
 /// tsinfra does not cordon the node itself. That needs the permission to patch every Node, and
 /// affects all workloads.
 fn check_cordon(

@@ -18,6 +18,7 @@ use tsinfra_model::wording;
 
 use crate::desired::members;
 use crate::model::cluster::ClusterModel;
+use crate::model::irrecoverable::RENAME_HINT;
 use crate::model::member::MemberModel;
 use crate::model::pool::PoolModel;
 use crate::planner::facts::membership::dead_member::{
@@ -30,6 +31,7 @@ use crate::planner::facts::objects::nodes::{
 };
 use crate::planner::facts::objects::recreation;
 use crate::planner::facts::objects::{nodes, ownership};
+use crate::planner::facts::storage::free_volumes::node_capacity;
 use crate::planner::findings::{Changes, Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
 use crate::planner::rules::membership::forced_removals::FIX_RESCHEDULE;
@@ -96,6 +98,12 @@ fn is_fixed_seed(input: &PlanInput<'_>, cluster: &Cluster, address: &str) -> boo
         && !seed::needs_cluster_id(input, cluster, address)
 }
 
+/// True if `replace` can rebuild a member whose node is lost.
+pub fn is_replaceable(input: &PlanInput<'_>, member: &MemberModel<'_>) -> bool {
+    let lost = DeadMember::from_pod(input, member.key.clone()).filter(|_| member.entry.is_some());
+    lost.is_some_and(|lost| replacements::removal_refusal(input, &lost).is_none())
+}
+
 fn report_member(
     input: &PlanInput<'_>,
     found: &mut Findings,
@@ -143,9 +151,11 @@ fn report_member(
                 ),
             },
         };
+        let is_local = !node_capacity::local_volumes(input, pool.declared).is_empty();
         let text = format!(
-            "The Kubernetes node of {name} is down, and the database cannot reach the member. If \
-             the node will not recover, {fix}."
+            "The Kubernetes node of {name} is down, and the database cannot reach the member. \
+             {}If the node will not recover, {fix}.",
+            if is_local { RENAME_HINT } else { "" }
         );
         let fix =
             if can_replace { MemberFix::Replace } else { MemberFix::ResolveNote(text.clone()) };

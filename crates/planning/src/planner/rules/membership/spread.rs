@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use db_engine::drivers::driver;
 use tsinfra_model::k8s::object::{Kind, LABEL_ZONE, ObjectKey};
 use tsinfra_model::k8s::views::StorageClassView;
 use tsinfra_model::plan::fix::{KubectlCall, StackChange};
@@ -10,11 +9,15 @@ use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::stack::Spread;
 use tsinfra_model::wording::{count, summarize_names};
 
-use crate::desired::spread::constraints::{ZoneShares, is_applied, selected_zone};
+use crate::desired::spread::constraints::{
+    ZoneShares, are_members_separated, is_applied, selected_zone,
+};
 use crate::desired::spread::layout::describe_stranded;
 use crate::desired::spread::layout::{SpreadLayout, domain};
+use crate::desired::spread::locality::{node_argument, passes_node, zone_argument};
 use crate::desired::spread::report;
 use crate::model::pool::PoolModel;
+use crate::model::tolerance::SAFE_NODES;
 use crate::planner::findings::{Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
 
@@ -25,7 +28,13 @@ pub fn check(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
     let Some(spread) = pool.cluster.spread else { return found };
     let (set, key) = (&pool.stateful_set, format!("`spread = \"{}\"`", spread.as_str()));
     let layout = SpreadLayout::new(input.observed, &pool.cluster.name, set, pool.manifest);
-    let is_added = pool.live.is_some() && !is_applied(input.observed, set, spread);
+    let separates = pool.cluster.separates_members(pool.declared);
+    let is_in_force = if separates {
+        are_members_separated(input.observed, set)
+    } else {
+        is_applied(input.observed, set, spread)
+    };
+    let is_added = pool.live.is_some() && !is_in_force;
     let mut later = layout.members.iter().skip(usize::try_from(pool.live_replicas()).unwrap_or(0));
     let grows = later.any(|member| member.is_new());
     let refusal = match spread {
@@ -34,7 +43,7 @@ pub fn check(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
             format!("{key} cannot be checked, because tsinfra found no Kubernetes nodes"),
             "grant the permission to list nodes (see `tsinfra rbac STACK`), or remove `spread`",
         )),
-        Spread::Node => too_few_nodes(&layout),
+        Spread::Node => too_few_nodes(&layout).filter(|_| separates),
         Spread::Zone => too_few_zones(input, &layout)
             .or_else(|| uneven_volumes(input, &layout).filter(|_| is_added))
             .or_else(|| unavailable_zone(&layout).filter(|_| grows)),
@@ -44,6 +53,7 @@ pub fn check(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
         return found;
     }
     if spread != Spread::Zone {
+        found.merge(note_node_locality(pool));
         return found;
     }
     if let Some(note) = stranded_note(input, pool) {
@@ -65,20 +75,27 @@ pub fn check(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
             ),
         );
     }
-    if is_added
-        && pool.role.stores_data()
-        && driver(pool.cluster.engine).info().zone_argument.is_some()
-    {
-        found.note_for(
-            [set],
-            format!(
-                "With {key}, the locality of each member becomes `zone=ZONE`. Zone configurations \
-                 that name the default locality, such as `+region=NODE1`, no longer match any \
-                 member."
-            ),
-        );
+    if is_added && zone_argument(pool.cluster, pool.declared).is_some() {
+        found.note_for([set], describe_locality(&key, "zone=ZONE"));
     }
     found
+}
+
+fn note_node_locality(pool: &PoolModel<'_>) -> Findings {
+    let mut found = Findings::default();
+    let is_missing = pool.live.is_some_and(|live| !passes_node(live.as_set().template()));
+
+    if is_missing && node_argument(pool.cluster, pool.declared).is_some() {
+        found.note_for([&pool.stateful_set], describe_locality("`share_nodes`", "node=NODE"));
+    }
+    found
+}
+
+fn describe_locality(key: &str, locality: &str) -> String {
+    format!(
+        "With {key}, the locality of each member becomes `{locality}`. Zone configurations that \
+         name the default locality, such as `+region=NODE1`, no longer match any member."
+    )
 }
 
 /// New members start before the old pods restart, and the anti-affinity of those pods still
@@ -86,8 +103,8 @@ pub fn check(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
 fn check_old_node_spread(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Findings {
     let mut found = Findings::default();
     let set = &pool.stateful_set;
-    let is_lifted =
-        pool.cluster.spread != Some(Spread::Node) && is_applied(input.observed, set, Spread::Node);
+    let is_lifted = !pool.cluster.separates_members(pool.declared)
+        && are_members_separated(input.observed, set);
     if !is_lifted {
         return found;
     }
@@ -102,7 +119,7 @@ fn check_old_node_spread(input: &PlanInput<'_>, pool: &PoolModel<'_>) -> Finding
             Rule::Spread,
             "the new members would stay Pending, because the running pods keep `spread = \
              \"node\"` until they restart",
-            format!("{keep}, and apply the change of `spread` first"),
+            format!("{keep}, and apply the change of `spread` or `share_nodes` first"),
             [keep],
         );
     }
@@ -152,6 +169,11 @@ fn too_few_nodes(layout: &SpreadLayout<'_>) -> Option<RefusalDraft> {
     let nodes = layout.open_nodes().iter().copied().chain(in_use);
     let nodes: BTreeSet<&str> = nodes.filter_map(|node| domain(node, Spread::Node)).collect();
     let members = layout.members.len();
+    let sharing = if nodes.len() >= SAFE_NODES {
+        ". To separate only the replicas, set `share_nodes = true` in the pool"
+    } else {
+        ""
+    };
     if nodes.len() < members {
         return Some(RefusalDraft::new(
             format!(
@@ -160,7 +182,7 @@ fn too_few_nodes(layout: &SpreadLayout<'_>) -> Option<RefusalDraft> {
                 count(members, "member"),
                 count(nodes.len(), "node")
             ),
-            "add or uncordon nodes first, lower `nodes`, or remove `spread`",
+            format!("add or uncordon nodes first, lower `nodes`, or remove `spread`{sharing}"),
         ));
     }
     let mut taken = BTreeSet::new();
@@ -172,7 +194,7 @@ fn too_few_nodes(layout: &SpreadLayout<'_>) -> Option<RefusalDraft> {
             "`spread = \"node\"` would leave {name} Pending, because another member of the pool \
              also has its volume on node {node}"
         ),
-        MIGRATE,
+        format!("{MIGRATE}{sharing}"),
     ))
 }
 

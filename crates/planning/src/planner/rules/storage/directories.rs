@@ -8,7 +8,7 @@ use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::fix::KubectlCall;
 use tsinfra_model::plan::rule::Rule;
 
-use crate::desired::{labels, storage};
+use crate::desired::{labels, storage, volume_names};
 use crate::planner::facts::storage::directories;
 use crate::planner::facts::storage::directories::VolumeDirectory;
 use crate::planner::findings::Findings;
@@ -163,6 +163,10 @@ fn existing_volumes<'a, 'i>(
 ) -> impl Iterator<Item = DirectoryVolume<'a>> + use<'a, 'i> {
     let stack = input.stack;
     input.observed.volumes().filter_map(move |(key, live)| {
+        // Such a volume only stands for a member's own volume.
+        if volume_names::moving_volume(input.observed, live).is_some() {
+            return None;
+        }
         let directory = VolumeDirectory::from_volume(&live.value)?;
         let (owner, fix) = match live.label(LABEL_STACK) {
             Some(of) if *of == stack.name => {
@@ -208,25 +212,37 @@ const REQUIRED_LEVEL: &str = "privileged";
 /// Job.
 pub fn check_pod_security(
     input: &PlanInput<'_>,
-
     tier: &str,
     jobs: usize,
     operation: &str,
     manual_fix: impl FnOnce() -> String,
 ) -> Findings {
-    let mut found = Findings::default();
+    let mut found = refuse_pod_security(input, tier, operation, manual_fix);
+    if !found.is_refused() {
+        let subject =
+            if jobs == 1 { "1 Job mounts".to_owned() } else { format!("{jobs} Jobs mount") };
+        found.note(format!(
+            "{subject} hostPath directories to {operation} them. A hostPath mount requires Pod \
+             Security level `{REQUIRED_LEVEL}` in namespace `{}`.",
+            input.stack.namespace
+        ));
+    }
+    found
+}
+
+/// The refusal of [`check_pod_security`], without its note.
+pub fn refuse_pod_security(
+    input: &PlanInput<'_>,
+    tier: &str,
+    operation: &str,
+    manual_fix: impl FnOnce() -> String,
+) -> Findings {
     let name = &input.stack.namespace;
     let live = input.observed.objects.get(&ObjectKey::cluster_scoped(Kind::Namespace, name));
+
     match live.and_then(|live| live.label(POD_SECURITY_LABEL)) {
-        None | Some(REQUIRED_LEVEL) => found.note(format!(
-            "{} hostPath directories to {operation} them. A hostPath mount requires Pod Security \
-             level `{REQUIRED_LEVEL}` in namespace `{name}`.",
-            match jobs {
-                1 => "1 Job mounts".to_owned(),
-                jobs => format!("{jobs} Jobs mount"),
-            },
-        )),
-        Some(level) => found.block(
+        None | Some(REQUIRED_LEVEL) => Findings::default(),
+        Some(level) => Findings::blocked(
             input.stack.tier_address(tier),
             Rule::PodSecurity,
             format!(
@@ -239,5 +255,4 @@ pub fn check_pod_security(
             ),
         ),
     }
-    found
 }

@@ -18,7 +18,6 @@ use crate::model::pool::PoolModel;
 use crate::model::roster::RosterPool;
 use crate::planner::facts::databases::copies;
 use crate::planner::facts::databases::copies::OF_FORMER_MEMBER;
-use crate::planner::facts::databases::database;
 use crate::planner::facts::membership::{deleted_members, members, missing_seed};
 use crate::planner::facts::objects::ownership;
 use crate::planner::facts::storage::missing_volumes;

@@ -182,9 +182,7 @@ pub fn warn_stopped(input: &PlanInput<'_>, changes: &Changes) -> Findings {
         for volume in cluster.unpinned_volumes(input.observed) {
             let operation = changes.get(volume.claim).map(|change| change.operation);
             let keeps_data = !is_destroyed || operation == Some(ChangeOperation::Keep);
-            if keeps_data
-                && let Some(node) = volume.member.node
-            {
+            if keeps_data && let Some(node) = volume.member.node {
                 places.push(format!("{} on {node}", volume.key.name));
             }
         }

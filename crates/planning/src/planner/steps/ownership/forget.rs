@@ -16,6 +16,7 @@ use crate::planner::draft::PlanDraft;
 use crate::planner::facts::objects::{ownership, parts};
 use crate::planner::input::PlanInput;
 use crate::planner::rules::objects::adoption;
+use crate::planner::rules::storage::member_moves;
 use crate::planner::state;
 use crate::planner::steps::ownership::adopt::relabel;
 
@@ -47,6 +48,7 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection)
     if is_eject {
         plan.findings.merge(adoption::check_eject(input));
         plan.findings.merge(adoption::check_unfinished_work(input));
+        plan.findings.merge(member_moves::refuse_eject(input));
     }
     for (key, live) in ownership::releasable(input) {
         if !selection.selects(key, &parts)

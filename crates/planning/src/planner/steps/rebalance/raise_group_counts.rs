@@ -55,7 +55,8 @@ pub fn steps(
             plan,
             "lets IoTDB place the new region groups, and two members may share a Kubernetes node. \
              A group with all replicas on that node is unavailable if the node fails. To prevent \
-             that, set `spread = \"node\"`"
+             that, set `spread = \"node\"`, and `share_nodes = true` in a pool with more members \
+             than nodes"
                 .to_owned(),
         );
     }

@@ -8,9 +8,12 @@ use db_engine::placement::separate::separate;
 use db_engine::placement::separation::Separation;
 use db_engine::placement::separation_loss::FailureDomain;
 use tsinfra_model::plan::operation::Operation;
+use tsinfra_model::stack::Spread;
 use tsinfra_model::wording::count;
 
 use crate::model::cluster::ClusterModel;
+use crate::model::tolerance::deployment::Deployment;
+use crate::model::tolerance::describe_spread_edit;
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::locations::Locations;
 use crate::planner::facts::databases::regions::separation::{
@@ -68,20 +71,27 @@ pub fn report(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterMode
         return;
     };
     let layout = layout::build(input, cluster, map, &[], &Locations::new(input, cluster, map));
-    let (domain, value) = match Separation::widest(&layout) {
-        Separation::Zones if required != Some(FailureDomain::Host) => (FailureDomain::Zone, "zone"),
-        _ => (FailureDomain::Host, "node"),
+    let (domain, spread) = match Separation::widest(&layout) {
+        Separation::Zones if required != Some(FailureDomain::Host) => {
+            (FailureDomain::Zone, Spread::Zone)
+        }
+        _ => (FailureDomain::Host, Spread::Node),
     };
     let repair = separate(&layout, domain);
     let groups = repair.groups.max(repair.without_room);
-    let fix = match required {
-        Some(_) => "The query for the replicas' sizes failed, so this plan moves none. Plan again."
-            .to_owned(),
-        None => format!("To keep replicas apart, set `spread = \"{value}\"`."),
-    };
-    if groups > 0 {
-        warn(plan, cluster, groups, domain, &fix);
+    if groups == 0 {
+        return;
     }
+
+    let fix = if required.is_some() {
+        "The query for the replicas' sizes failed, so this plan moves none. Plan again.".to_owned()
+    } else {
+        let Some(deployment) = Deployment::observe(input.observed, &cluster.database) else {
+            return;
+        };
+        format!("To keep replicas apart, {}.", describe_spread_edit(&deployment, spread))
+    };
+    warn(plan, cluster, groups, domain, &fix);
 }
 
 fn warn(

@@ -38,6 +38,8 @@ pub struct HelperJob<'a> {
     /// Whether the Job is created suspended and started by a separate step.
     pub is_suspended: bool,
     pub expects: Vec<Expect>,
+    /// The steps that precede the creation of the Job.
+    pub after: BTreeSet<StepId>,
     /// The effect of the step that starts a suspended Job.
     pub effect: Effect,
 }
@@ -47,8 +49,9 @@ impl HelperJob<'_> {
     /// earlier run left a Job of the same name, that Job has the same content and is resumed.
     pub fn steps(&self, input: &PlanInput<'_>, plan: &mut PlanDraft) -> StepId {
         let (job, mut after) = (self.job, after_namespace(self.job));
+        after.extend(self.after.iter().cloned());
         let labels = labels::from_manifest(self.manifest);
-        let resume = Action::ResumeJob { job: job.clone(), labels: labels.clone() };
+        let resume = Action::ResumeJob { job: job.clone(), labels, peer: None };
         let start = |after| Step { effect: self.effect, ..self.run(resume, after) };
         let leftover = input.observed.objects.get(job);
         let absent = match leftover.filter(|live| is_owned_job(input, job, live)) {
@@ -80,20 +83,7 @@ impl HelperJob<'_> {
         if self.is_suspended {
             last = plan.add_step(StepName::ResumeJob(job), start([last].into()));
         }
-        let action = Action::DeleteCompletedJob { job: job.clone(), labels };
-        let title = format!("delete {job}");
-        let step = Step::immediate(
-            action,
-            Effect::HARMLESS,
-            title,
-            "it has completed",
-            [last].into(),
-            STOP_SECONDS,
-        );
-        plan.add_step(
-            delete_id(job),
-            Step { until: Until::PodsGone { object: job.clone() }, ..step },
-        )
+        delete_completed(plan, job, self.manifest, last)
     }
 
     /// The step that starts the Job with `action`, and waits for its success.
@@ -117,6 +107,27 @@ impl HelperJob<'_> {
     }
 }
 
+/// Deletes a Job that the plan creates, after the step that awaits its completion.
+pub fn delete_completed(
+    plan: &mut PlanDraft,
+    job: &ObjectKey,
+    manifest: &Value,
+    completed: StepId,
+) -> StepId {
+    let action =
+        Action::DeleteCompletedJob { job: job.clone(), labels: labels::from_manifest(manifest) };
+    let title = format!("delete {job}");
+    let step = Step::immediate(
+        action,
+        Effect::HARMLESS,
+        title,
+        "it has completed",
+        [completed].into(),
+        STOP_SECONDS,
+    );
+    plan.add_step(delete_id(job), Step { until: Until::PodsGone { object: job.clone() }, ..step })
+}
+
 /// Deletes the helper Jobs of earlier runs, except those in `wanted`. Returns the steps.
 pub fn delete_leftovers(
     input: &PlanInput<'_>,
@@ -133,7 +144,7 @@ pub fn delete_leftovers(
         .collect()
 }
 
-fn is_owned_job(input: &PlanInput<'_>, job: &ObjectKey, live: &LiveObject) -> bool {
+pub fn is_owned_job(input: &PlanInput<'_>, job: &ObjectKey, live: &LiveObject) -> bool {
     let stack = input.stack;
     live.has_stack_labels(&stack.name, &stack.namespace, job) && live.label(LABEL_TASK).is_some()
 }

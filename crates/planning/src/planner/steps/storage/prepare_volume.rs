@@ -96,6 +96,7 @@ pub fn directory_job<'a>(
         because,
         is_suspended: false,
         expects: Vec::new(),
+        after: BTreeSet::new(),
         effect: Effect::HARMLESS,
     }
 }

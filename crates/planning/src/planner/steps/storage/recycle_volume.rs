@@ -11,7 +11,7 @@ use tsinfra_model::plan::step::{Action, Expect, Step};
 use tsinfra_model::stack::Tier;
 use tsinfra_model::stack::quantity::Quantity;
 
-use crate::desired::preparation;
+use crate::desired::{preparation, storage};
 use crate::planner::draft::{PlanDraft, create_id, delete_id};
 use crate::planner::facts::storage::free_volumes;
 use crate::planner::input::PlanInput;
@@ -44,7 +44,7 @@ fn recycle(
     tier: &Tier,
 ) -> Option<ObjectKey> {
     let live = input.observed.objects.get(key)?;
-    let manifest = input.desired.objects.get(key)?.manifest.clone();
+    let manifest = storage::unbound(&input.desired.objects.get(key)?.manifest);
     let (claim, claim_uid) = (live.claim_ref()?, live.as_volume().claim_uid()?);
     let (job, job_manifest) = preparation::scrub(input.stack, tier, live)?;
     let uid = live.uid().to_owned();

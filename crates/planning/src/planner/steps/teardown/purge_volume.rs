@@ -4,7 +4,9 @@
 use std::collections::BTreeSet;
 
 use tsinfra_model::diagnosis::volume::VolumeCondition;
-use tsinfra_model::k8s::object::{LABEL_CLUSTER, LABEL_POOL, LABEL_RETAINED, LABEL_TIER, Labels, ObjectKey};
+use tsinfra_model::k8s::object::{
+    LABEL_CLUSTER, LABEL_POOL, LABEL_RETAINED, LABEL_TIER, Labels, ObjectKey,
+};
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::actions::volume::is_held;
 use tsinfra_model::plan::effect::{DeletedData, Effect};

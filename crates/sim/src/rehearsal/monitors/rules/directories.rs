@@ -63,7 +63,8 @@ impl SafetyMonitor {
         manifest: &Value,
     ) {
         let is_prepared = self.prepared_tiers.contains(label(manifest, LABEL_TIER));
-        if object.kind != Kind::PersistentVolume || !is_prepared {
+        let has_data = !at(manifest, "/spec/claimRef").is_null();
+        if object.kind != Kind::PersistentVolume || !is_prepared || has_data {
             return;
         }
         let (node, path) =
@@ -93,11 +94,23 @@ fn is_volume_at(volume: &Value, node: &str, path: &str) -> bool {
     text(volume, VOLUME_NODE_POINTER) == node && text(volume, "/spec/local/path") == path
 }
 
-const VOLUME_NODE_POINTER: &str =
+pub(super) const VOLUME_NODE_POINTER: &str =
     "/spec/nodeAffinity/required/nodeSelectorTerms/0/matchExpressions/0/values/0";
 
 /// Whether a local volume's directory is empty.
 pub(super) fn is_wiped(cluster: &SimCluster, volume: &Value) -> bool {
     let (node, path) = (text(volume, VOLUME_NODE_POINTER), text(volume, "/spec/local/path"));
     !path.is_empty() && cluster.directories.first_entry(node, path).is_none()
+}
+
+/// Whether a bound volume has the same directory, so that the data stays in use without this one.
+pub(super) fn has_bound_twin(cluster: &SimCluster, key: &ObjectKey, volume: &Value) -> bool {
+    let (node, path) = (text(volume, VOLUME_NODE_POINTER), text(volume, "/spec/local/path"));
+    let mut others = cluster.of_kind(Kind::PersistentVolume).filter(|(other, _)| *other != key);
+    !path.is_empty()
+        && others.any(|(_, other)| {
+            is_volume_at(other, node, path)
+                && text(other, "/status/phase") != "Released"
+                && !text(other, "/spec/claimRef/uid").is_empty()
+        })
 }

@@ -79,6 +79,9 @@ pub fn limit_to_spread_key(
 ) {
     let Some(spread) = pool.cluster.spread else { return };
     let members = PoolSpread::on_nodes(input, pool);
+    if spread == Spread::Node && pool.declared.share_nodes {
+        return;
+    }
     if spread == Spread::Node {
         for (node, slots) in slots {
             *slots = usize::from(*slots > 0 && members.members_on(node) == 0);

@@ -1,0 +1,104 @@
+//! The members of a real IoTDB keep their data when their machine is replaced or renamed.
+
+use tsinfra::k8s::object::{Kind, ObjectKey};
+
+use super::PodFixture;
+use crate::kubernetes;
+
+/// Three members hold three replicas, so no member could be drained. The machine has the seed.
+#[test]
+#[ignore = ".ci/explore pods"]
+fn real_machine_is_replaced_with_one_edit() {
+    let mut plant = PodFixture::on_three_nodes("swap");
+    let old = plant.node_of("db-config-0");
+    let (members, holders) = (plant.members_on(&old), plant.holders());
+
+    plant.change_node(&old, "worker-4");
+    plant.apply("one machine replaced");
+    assert_eq!(plant.members_on("worker-4"), members);
+    assert_eq!(plant.holders(), holders);
+
+    plant.retire(&old);
+    plant.add_database();
+    plant.assert_all_rows();
+    plant.assert_table_rows();
+    plant.run("no changes", &["plan", "--detailed-exitcode"]);
+}
+
+#[test]
+#[ignore = ".ci/explore pods"]
+fn real_members_survive_the_rename_of_their_node() {
+    let mut plant = PodFixture::on_three_nodes("rename");
+    let old = plant.node_of("db-config-0");
+    let members = plant.members_on(&old);
+    plant.retire(&old);
+    plant.power(&format!("rename {old} renamed"));
+    plant.power("on renamed");
+
+    let declared = plant.stack.clone();
+    for directory in ["mnt/rename/meta", "mnt/rename/data"] {
+        std::fs::create_dir_all(plant.nodes.path("worker-4", directory)).expect("a directory");
+    }
+    plant.change_node(&old, "worker-4");
+    let wrong = plant.apply_with_same_disk(&members, "worker-4");
+    assert_ne!(wrong.code, Some(0), "{}", wrong.text);
+    assert!(wrong.unwrapped().contains("on worker-4: it is empty"), "{}", wrong.text);
+    assert_eq!(plant.members_on("worker-4"), [""; 0]);
+
+    plant.stack = declared;
+    plant.change_node(&old, "renamed");
+    let refused = plant.start(&["apply", "--auto-approve"]).1.wait();
+    assert_eq!(refused.code, Some(4), "{}", refused.text);
+
+    let run = plant.apply_with_same_disk(&members, "renamed");
+    plant.assert_success("the members are back", &["apply"], run);
+    assert_eq!(plant.members_on("renamed"), members);
+    plant.add_database();
+    plant.assert_all_rows();
+    plant.assert_table_rows();
+    plant.run("no changes", &["plan", "--detailed-exitcode"]);
+}
+
+impl PodFixture {
+    /// Returns a cluster that has every row on each of three nodes, and receives writes.
+    fn on_three_nodes(name: &'static str) -> Self {
+        let mut plant = Self::enter(name);
+        plant.nodes.are_reusable = false;
+        let spare = format!(
+            "  {{ node = \"worker-4\", path = \"/mnt/{name}/data\", capacity = \"10Gi\" }},\n"
+        );
+        plant.edit(&spare, "").edit("data_replication = 2", "data_replication = 3");
+        plant.shorten_tcp_retries();
+
+        plant.apply("created");
+        plant.start_writing();
+        plant.fill_table();
+        plant
+    }
+
+    fn change_node(&mut self, old: &str, new: &str) {
+        self.stack = self.stack.replace(&format!("\"{old}\""), &format!("\"{new}\""));
+    }
+
+    fn members_on(&self, node: &str) -> Vec<String> {
+        let pods = self.client.objects(Kind::Pod);
+        let on_node = pods.iter().filter(|(key, pod)| {
+            key.name.starts_with("db-") && pod.text("/spec/nodeName") == Some(node)
+        });
+        on_node.map(|(key, _)| key.name.clone()).collect()
+    }
+
+    fn retire(&self, node: &str) {
+        self.power(&format!("off {node}"));
+        kubernetes::delete(&self.bed.kubeconfig, &ObjectKey::cluster_scoped(Kind::Node, node));
+    }
+
+    fn apply_with_same_disk(&self, members: &[String], node: &str) -> crate::stage::Run {
+        let consent = |member| format!("--consent=cluster.db.same-disk.{member}={node}");
+        let consents = Vec::from_iter(members.iter().map(consent));
+
+        let mut arguments = vec!["apply", "--auto-approve"];
+        arguments.extend(consents.iter().map(String::as_str));
+        self.run_unblocking(&arguments)
+    }
+}
