@@ -294,24 +294,32 @@ impl<'a> Member<'a> {
     }
 
     /// True if the member's PVCs have new volumes and no member ID, and the state has a different
-    /// UID for at least one of them.
+    /// UID for at least one of them. A member with several data volumes cannot start without any one
+    /// of those, so one such PVC is enough.
     pub fn has_replaced_volumes(&self) -> bool {
         let observed = self.observed;
-        let mut claims = self.claims.clone();
-        claims.retain(|(key, _)| {
-            observed
-                .names()
-                .content_of_claim(key)
-                .is_some_and(|content| VolumeContent::ESSENTIAL.contains(&content))
-        });
+        let claims_with = |is_wanted: fn(VolumeContent) -> bool| {
+            let holds = move |key| observed.names().content_of_claim(key).is_some_and(is_wanted);
+            self.claims.iter().filter(move |(key, _)| holds(key))
+        };
         let has_new_uid = |key: &ObjectKey, claim: &LiveObject| {
             let Some(state) = &observed.inventory else { return false };
             state.items.get(key).is_some_and(|item| item.is_recreated_as(claim.uid()))
                 || state.was_recreated_in_migration(observed.names(), key, claim.uid())
         };
-        claims.iter().all(|(_, claim)| claim.annotation(ANNOTATION_MEMBER).is_none())
-            && claims.iter().all(|(key, claim)| has_different_volume(observed, key, claim))
-            && claims.iter().any(|(key, claim)| has_new_uid(key, claim))
+        let is_new = |key: &ObjectKey, claim: &LiveObject| {
+            claim.annotation(ANNOTATION_MEMBER).is_none()
+                && has_different_volume(observed, key, claim)
+        };
+
+        if claims_with(VolumeContent::is_extra_data).next().is_some() {
+            let mut data = claims_with(VolumeContent::is_data);
+            return data.any(|(key, claim)| is_new(key, claim) && has_new_uid(key, claim));
+        }
+
+        let essential = || claims_with(|content| VolumeContent::ESSENTIAL.contains(&content));
+        essential().all(|(key, claim)| is_new(key, claim))
+            && essential().any(|(key, claim)| has_new_uid(key, claim))
     }
 }
 

@@ -68,3 +68,24 @@ fn removed_backup_still_guards_the_volumes() {
     assert_eq!(run.consents(), ["backup.east"]);
     assert_eq!(claims(&site, "east"), 3);
 }
+
+#[test]
+fn member_that_loses_one_of_its_data_volumes_recovers() {
+    for tier in ["kept", "temporary"] {
+        let mut document = plain("iotdb", &["east"]);
+        let pool = &mut document["cluster"]["east"]["pool"]["data"];
+        pool["nodes"] = serde_json::json!(4);
+        pool["storage"] = serde_json::json!({ "tier": tier, "size": "100Gi", "data_volumes": 2 });
+
+        let mut site = Site::loaded(document);
+        site.lose_claim("east-data-1");
+        site.follow_advice();
+
+        let log = site.log.concat();
+        assert_eq!(
+            (log.contains("Rebind"), log.contains("$ Replace")),
+            (tier == "kept", tier != "kept"),
+            "{log}"
+        );
+    }
+}
