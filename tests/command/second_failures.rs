@@ -44,7 +44,7 @@ fn a_lost_quorum_names_both_failures_and_the_only_usable_node() {
     let site = Site::after("kaiwudb", "local", &["fail worker-2", "fail db-data-2"]);
     site.run(STATUS, 2, "a quorum. Check the log of db-data-2 first. Recover worker-2");
     site.run("sandbox delete Node/worker-2", 0, "");
-    site.run(STATUS, 2, "volume is on worker-2, so recover");
+    site.run(STATUS, 2, "volume is on worker-2. If the node was renamed");
 }
 
 #[test]

@@ -39,6 +39,7 @@ use self::problem::ProblemAdvisor;
 use crate::health::cluster::outage;
 use crate::health::problems::HealthProblem;
 use crate::model::concerns::memory_fix;
+use crate::model::irrecoverable::{RENAME_HINT, is_on_lost_local_disk};
 use crate::model::retained::RetainedVolume;
 use crate::planner::rules::databases::login;
 use crate::survey::{StackSurvey, connection};
@@ -247,6 +248,9 @@ fn diagnosis(survey: &StackSurvey, invocation: &Invocation, problem: &HealthProb
             let tied_node = volumes().find_map(|volume| node_of_volume(&survey.observed, volume));
             let mut fixes = Vec::new();
             let mut why = match tied_node {
+                Some(node) if is_on_lost_local_disk(member) => format!(
+                    "{why}. The pod's volume is on {node}. {RENAME_HINT}Otherwise, recover that node."
+                ),
                 Some(node) => format!(
                     "{why}. The pod's volume is on {node}, so recover or uncordon that node."
                 ),

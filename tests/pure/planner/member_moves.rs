@@ -182,6 +182,8 @@ fn reverted_edit_starts_no_member_on_outdated_files() {
         let node = if is_switched { "worker-4" } else { "worker-1" };
         assert_eq!(members_on(&world.sandbox, node).len(), 1, "{events} events");
         assert_same_database(&world, &start, &format!("{events} events"));
+        let notes = plan(&world, &stack(&text)).note_lines().concat();
+        assert_eq!(notes.contains("To move the member back, delete"), is_switched, "{notes}");
         has_switched.push(is_switched);
     }
     has_switched.dedup();

@@ -73,7 +73,7 @@ has_marks() (
   for file in $MARK_FILES; do
     [ -f "$file" ] || continue
     { tr -d ' \t\r' < "$file"; echo; } | tr ',{}' '\n' | sort -u > "$WORK/words"
-    within "$WORK/words" < "$WORK/marks" | cmp -s - "$WORK/marks" && exit
+    [ "$(within "$WORK/words" < "$WORK/marks")" = "$(cat "$WORK/marks")" ] && exit
   done
   exit 1
 )
@@ -306,6 +306,7 @@ case $1 in
   serve)
     touch "$WORK/connected"
     # Only a client that can read this pod from the API server knows its UID.
+    # shellcheck disable=SC3045 # BusyBox has this option.
     read -r -t 10 token name && [ "$token" = "$POD_UID" ] || exit
     case $name in
       plan | files | check | finish | abort) "serve_$name";;

@@ -3,7 +3,7 @@
 use db_engine::cluster::Role;
 use tsinfra_model::diagnosis::member::MemberCondition;
 use tsinfra_model::k8s::object::LABEL_TIER;
-use tsinfra_model::observed::Observed;
+use tsinfra_model::observed::{LiveObject, Observed};
 use tsinfra_model::plan::upgrade::UpgradeBackup;
 use tsinfra_model::stack::Stack;
 use tsinfra_model::wording::summarize_names;
@@ -28,6 +28,15 @@ pub struct IrrecoverableLoss {
 /// A renamed node looks like a lost one, but its data is intact.
 pub const RENAME_HINT: &str = "If the node was renamed, or its disk has moved, change the volume's \
                                node in the stack and apply. ";
+
+/// True if a member has lost the node of its volume in a local tier.
+pub fn is_on_lost_local_disk(member: &MemberModel<'_>) -> bool {
+    let is_local = |volume: &LiveObject| {
+        volume.label(LABEL_TIER).is_some() && preparation::directory(&volume.value).is_some()
+    };
+    matches!(member.condition(), MemberCondition::NodeLost { .. })
+        && member.volumes().any(|(_, volume)| is_local(volume))
+}
 
 /// How a member has lost its data.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -81,15 +90,8 @@ impl IrrecoverableLoss {
         }
 
         let lost = Vec::from_iter(cluster.members().filter(|member| loss_of(member).is_some()));
-        let is_on_lost_disk = |member: &&MemberModel<'_>| {
-            matches!(member.condition(), MemberCondition::NodeLost { .. })
-                && member.volumes().any(|(_, volume)| {
-                    volume.label(LABEL_TIER).is_some()
-                        && preparation::directory(&volume.value).is_some()
-                })
-        };
         Some(Self {
-            may_be_renamed: lost.iter().any(is_on_lost_disk),
+            may_be_renamed: lost.iter().any(|member| is_on_lost_local_disk(member)),
             cluster: cluster.address.to_string(),
             is_permanent: lost.iter().all(|member| loss_of(member) == Some(MemberLoss::Permanent)),
             members: lost.iter().map(|member| member.key.name.clone()).collect(),

@@ -12,6 +12,7 @@ use tsinfra_model::plan::fix::Fix;
 use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::plan::{ChangeOperation, Plan};
+use tsinfra_model::stack::Spread;
 use tsinfra_model::wording::{bytes, summarize_names};
 
 use crate::desired::spread::layout::SpreadLayout;
@@ -172,6 +173,10 @@ pub fn report(input: &PlanInput<'_>) -> Findings {
                 to.hostname,
                 same_disk_consent(local, &to.hostname)
             ),
+            None if let Some(volume) = outdated_volume(input, local) => format!(
+                "{stays} To move the member back, delete {volume} and wipe its directory, which \
+                 holds outdated files."
+            ),
             None if !old.is_empty() => {
                 format!("{stays} To move the member, {}.", add_volumes(input, local, "one node"))
             }
@@ -180,6 +185,19 @@ pub fn report(input: &PlanInput<'_>) -> Findings {
         found.note_for([&local.pool.stateful_set], text);
     }
     found
+}
+
+/// Returns a declared volume that has outdated files of the member, as after a move.
+fn outdated_volume<'a>(input: &PlanInput<'a>, local: &LocalMember<'a>) -> Option<&'a ObjectKey> {
+    local.displaced.iter().find_map(|claim| {
+        let mut declared = input.desired.volumes_of(&claim.tier.name).map(|(key, _)| key);
+        declared.find(|key| {
+            input.observed.objects.get(key).is_some_and(|live| {
+                live.as_volume().claim_uid() != Some(claim.object.uid())
+                    && live.claim_ref().as_ref() == Some(claim.key)
+            })
+        })
+    })
 }
 
 /// Refuses to eject before a move. `adopt` takes back only declared volumes, so the member could
@@ -308,11 +326,15 @@ impl<'a> Placements<'a> {
                 "change the node's labels or taints, or choose a different node",
             )),
             None => layout.broken_rule(to.node).map(|rule| {
-                RefusalDraft::new(
-                    format!("the pool must be spread evenly over its {}s", rule.level.as_str()),
-                    "choose a node in the same zone that has no member of this pool, and cordon the \
-                     old node",
-                )
+                let help = match rule.level {
+                    Spread::Node => {
+                        "choose a node that has no member of this pool, or first apply \
+                         `share_nodes = true` in the pool"
+                    }
+                    Spread::Zone => "choose a node in the zone of the old node",
+                };
+                let level = rule.level.as_str();
+                RefusalDraft::new(format!("the pool must be spread evenly over its {level}s"), help)
             }),
         }
     }
