@@ -38,6 +38,9 @@ pub(super) struct Shares {
     /// True if few replicas must be shared among unequal members. The limits are then often out of
     /// reach, and the smallest sum of deviations can leave one member much fuller than the others.
     limits_spread: bool,
+    /// The part of each member's share by weight that exceeds its capacity. Empty unless
+    /// `limits_spread` can be true.
+    unusable: Vec<u64>,
 }
 
 /// The replicas exceed the members' capacity.
@@ -67,6 +70,7 @@ impl Shares {
         let levels = zones.levels(layout, held)?;
         let count = members.len();
         let (mut fair, mut lo, mut hi) = (vec![0; count], vec![0; count], vec![u64::MAX; count]);
+        let mut unusable = vec![0; count];
         for (index, member) in members.iter().enumerate() {
             let most = zones.caps[index];
             match member.move_role {
@@ -75,6 +79,7 @@ impl Shares {
                 MoveRole::Balanced | MoveRole::SourceOnly => {
                     let (level, weight) = (levels[index], member.weight.max(1));
                     fair[index] = level.share(weight, 1000).min(most);
+                    unusable[index] = level.share(weight, 1000).saturating_sub(member.capacity);
                     let least = level.share(weight, 1000 - tolerance.min(1000)).min(most);
                     lo[index] =
                         if member.move_role == MoveRole::Balanced { least } else { fair[index] };
@@ -90,7 +95,7 @@ impl Shares {
             && partitions.len() == 1
             && members.iter().all(|member| member.move_role == MoveRole::Balanced)
             && severity.iter().any(|severity| *severity > 16);
-        Ok(Self { fair, lo, hi, partitions, severity, limits_spread })
+        Ok(Self { fair, lo, hi, partitions, severity, limits_spread, unusable })
     }
 
     /// Gives the members of each block their shares of that block's groups.
@@ -110,6 +115,7 @@ impl Shares {
             partitions,
             severity: severity(layout),
             limits_spread: false,
+            unusable: Vec::new(),
         };
 
         let reserved = layout.reserved_bytes();
@@ -187,6 +193,7 @@ impl Shares {
             partitions: ZoneLimits::new(layout, held, separation).partitions(layout),
             severity: severity(layout),
             limits_spread: false,
+            unusable: Vec::new(),
         })
     }
 
@@ -267,8 +274,9 @@ impl Shares {
 
         let mut emptiest = u128::MAX;
         let mut fullest = 0;
-        for (held, severity) in held.iter().zip(&self.severity) {
-            let level = u128::from(*held) * u128::from(*severity) / 16;
+        for ((held, unusable), severity) in held.iter().zip(&self.unusable).zip(&self.severity) {
+            // A full member must not count as the emptiest, or it would keep its excess.
+            let level = (u128::from(*held) + u128::from(*unusable)) * u128::from(*severity) / 16;
             emptiest = emptiest.min(level);
             fullest = fullest.max(level);
         }

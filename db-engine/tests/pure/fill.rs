@@ -349,6 +349,28 @@ fn replanning_finds_enough_capacity() {
     check_properties(&with_varied_sizes(&layout, 281), wanted);
 }
 
+#[test]
+fn overfull_member_sheds_its_small_replicas() {
+    let member = |host, weight, capacity| LayoutMember {
+        host,
+        zone: 0,
+        move_role: MoveRole::Balanced,
+        weight,
+        capacity,
+    };
+    let mut layout = Layout::new(vec![member(0, 2, 300), member(1, 3, u64::MAX)]);
+    let groups: [&[(u32, u64)]; 4] = [&[(0, 310), (1, 311)], &[(0, 1)], &[(0, 1)], &[(1, 243)]];
+    for (database, replicas) in (0..3).cycle().zip(groups) {
+        let group = Group { kind: RegionKind::Data, database, leader: None };
+        let replica = |&(member, bytes): &(u32, u64)| Replica { member, bytes };
+        layout.push(group, &Vec::from_iter(replicas.iter().map(replica))).unwrap();
+    }
+
+    let wanted = PlacementGoal { separation: Separation::Members, tolerance: 0 };
+    assert_eq!(fill(&layout, wanted).unwrap().moves.len(), 2);
+    check_properties(&layout, wanted);
+}
+
 proptest! {
     #![proptest_config(proptest_config(32))]
 
