@@ -264,8 +264,28 @@ fn replica_map_queries(
 ) -> Vec<(DatabaseScope, Topology)> {
     let StackSurvey { stack, desired, observed, .. } = survey;
     let needed = regions::clusters_needing_replica_map(stack, operation, desired, observed);
-    let databases =
-        members::databases(stack).into_iter().filter(|scope| needed.contains(&scope.cluster));
+    queries_for(survey, |cluster| needed.contains(cluster))
+}
+
+/// Reads the replica maps that the first plan has not needed. A later stage may need them.
+pub async fn complete_replica_maps(
+    world: &dyn World,
+    survey: &mut StackSurvey,
+) -> Result<(), ReadError> {
+    let replica_maps =
+        queries_for(survey, |cluster| !survey.observed.replica_maps.contains_key(cluster));
+    if !replica_maps.is_empty() {
+        let seen = world.observe(&ReadScope { replica_maps, ..ReadScope::default() }).await?;
+        survey.observed.replica_maps.extend(seen.replica_maps);
+    }
+    Ok(())
+}
+
+fn queries_for(
+    StackSurvey { stack, observed, .. }: &StackSurvey,
+    is_needed: impl Fn(&String) -> bool,
+) -> Vec<(DatabaseScope, Topology)> {
+    let databases = members::databases(stack).into_iter().filter(|scope| is_needed(&scope.cluster));
     // A plan has no use for the locations of replicas that only the database can move.
     let databases =
         databases.filter(|scope| driver(scope.engine).info().rebalancing == Rebalancing::Planned);

@@ -145,14 +145,17 @@ impl StartedWork {
 )]
 pub struct SimulationMismatch(pub String);
 
-/// Observes everything that the simulated copy needs: the plan's inputs, and all Nodes, volumes
-/// and StorageClasses.
+/// Observes everything that the simulated copy needs: the plan's inputs, and all replicas, Nodes,
+/// volumes and StorageClasses.
 pub async fn observe(
     world: &dyn World,
     stack: &Stack,
     operation: &Operation,
 ) -> Result<Observed, ReadError> {
-    let mut observed = survey::observe_for_plan(world, stack, operation).await?.observed;
+    let mut surveyed = survey::observe_for_plan(world, stack, operation).await?;
+    survey::complete_replica_maps(world, &mut surveyed).await?;
+
+    let mut observed = surveyed.observed;
     let lists = [Kind::Node, Kind::PersistentVolume, Kind::StorageClass].map(|kind| ListRequest {
         kind,
         namespace: None,
