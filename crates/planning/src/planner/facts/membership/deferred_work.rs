@@ -64,12 +64,15 @@ fn leaves_balance_open(
 ) -> bool {
     // A plan moves no group with a stuck replica.
     let skips_groups = !stuck_followers(input.observed, &cluster.database).is_empty();
+    if skips_groups && has_moves {
+        return true;
+    }
 
     let name = plan.called(cluster.name);
-    plan.impacts.iter().filter(|impact| impact.cluster == name).any(|impact| {
-        let is_balanced = has_moves && !skips_groups;
-        !impact.departing.is_empty() || impact.joining > 0 && !is_balanced
-    })
+    plan.impacts
+        .iter()
+        .filter(|impact| impact.cluster == name)
+        .any(|impact| !impact.departing.is_empty() || impact.joining > 0 && !has_moves)
 }
 
 /// True if the plan changes a pool while members are down, which hides the placement.
@@ -155,7 +158,7 @@ pub fn find(input: &PlanInput<'_>, plan: &Plan, selection: &Selection) -> Deferr
 
             // Fewer replicas or a shorter retention can leave less to move.
             let keeps_data = !deletes_rows && !recounted.contains(cluster.name);
-            add_removals(input, cluster, &departing, keeps_data, &mut work);
+            add_removals(input, plan, cluster, &departing, keeps_data, &mut work);
             if keeps_data {
                 add_placement(input, plan, cluster, &mut work);
             }
@@ -207,6 +210,7 @@ fn deleted_claims<'a>(
 
 fn add_removals(
     input: &PlanInput<'_>,
+    plan: &Plan,
     cluster: &ClusterModel<'_>,
     departing: &BTreeSet<String>,
     keeps_data: bool,
@@ -216,6 +220,10 @@ fn add_removals(
     if surplus.is_empty() {
         return;
     }
+
+    // The plan's own moves may already take these groups off the surplus members.
+    let steps = plan.steps.values().filter(|step| step.database() == Some(cluster.name));
+    let moved = BTreeSet::from_iter(steps.filter_map(|step| step.moved_group()));
 
     for (role, member) in surplus {
         if departing.contains(&member.address) {
@@ -228,7 +236,7 @@ fn add_removals(
             && member.entry.is_some_and(|entry| entry.regions > 0)
         {
             work.moves_data = true;
-            work.bytes_moved += stored_bytes(input, cluster, member).unwrap_or(0);
+            work.bytes_moved += stored_bytes(input, cluster, member, &moved).unwrap_or(0);
         }
     }
 
@@ -262,16 +270,20 @@ fn add_placement(
     }
 }
 
+/// Returns the size of a member's replicas, without those of the `omitted` groups.
 fn stored_bytes(
     input: &PlanInput<'_>,
     cluster: &ClusterModel<'_>,
     member: &MemberModel<'_>,
+    omitted: &BTreeSet<i64>,
 ) -> Option<u64> {
     let view = input.observed.replica_maps.get(cluster.name)?;
     let map = view.available().filter(|map| map.has_sizes)?;
     let index = map.members.iter().position(|address| *address == member.address)?;
 
-    let replicas = map.layout.all_holders().iter().zip(map.layout.all_bytes());
-    let held = replicas.filter(|(holder, _)| **holder as usize == index);
-    Some(held.fold(0, |sum, (_, bytes)| sum.saturating_add(*bytes)))
+    let layout = &map.layout;
+    let groups = layout.groups().filter(|group| !omitted.contains(&map.groups[*group as usize]));
+    let replicas = groups.flat_map(|group| layout.replicas(group));
+    let held = replicas.filter(|replica| layout.all_holders()[*replica] as usize == index);
+    Some(held.fold(0, |sum, replica| sum.saturating_add(layout.all_bytes()[replica])))
 }
