@@ -189,6 +189,47 @@ fn delete_path(stage: &KubernetesEnv, path: &str) {
     });
 }
 
+/// The sandbox relies on this, as does the recovery of a deleted PVC after the rename of its node.
+#[test]
+#[ignore = ".ci/run plane"]
+fn reserved_volume_binds_without_a_pod_or_a_node() {
+    let stage = KubernetesEnv::enter("reserved");
+    let class = json!({
+        "metadata": { "name": "reserved" },
+        "provisioner": "kubernetes.io/no-provisioner",
+        "volumeBindingMode": "WaitForFirstConsumer",
+    });
+    stage.create("/apis/storage.k8s.io/v1/storageclasses", &class);
+
+    let spec = json!({
+        "capacity": { "storage": "1Gi" },
+        "accessModes": ["ReadWriteOnce"],
+        "storageClassName": "reserved",
+        "local": { "path": "/srv/reserved" },
+        "nodeAffinity": tsinfra::plan::actions::volume::node_affinity("deleted"),
+        "claimRef": { "namespace": "default", "name": "reserved" },
+    });
+    let volume = json!({ "metadata": { "name": "reserved" }, "spec": spec });
+    stage.create("/api/v1/persistentvolumes", &volume);
+
+    let spec = json!({
+        "accessModes": ["ReadWriteOnce"],
+        "storageClassName": "reserved",
+        "resources": { "requests": { "storage": "1Gi" } },
+    });
+    let claim = json!({ "metadata": { "name": "reserved" }, "spec": spec });
+    stage.create("/api/v1/namespaces/default/persistentvolumeclaims", &claim);
+
+    let key = ObjectKey::namespaced(Kind::PersistentVolumeClaim, "default", "reserved");
+    let scope = ReadScope { gets: [key.clone()].into(), ..ReadScope::default() };
+    let is_bound = (0..240).any(|_| {
+        pause(Duration::from_millis(250));
+        let seen = stage.observe(&scope);
+        seen.objects.get(&key).is_some_and(|it| it.as_claim().volume_name() == Some("reserved"))
+    });
+    assert!(is_bound, "the PVC has no volume");
+}
+
 /// The API server accepts a first node affinity for a bound volume, and the scheduler obeys it.
 #[test]
 #[ignore = ".ci/run plane"]

@@ -272,9 +272,9 @@ pub(crate) fn reconcile_volumes(cluster: &mut SimCluster) {
 }
 
 pub(crate) fn reconcile_claims(cluster: &mut SimCluster) {
-    let users = ClaimUsers::default();
+    let (users, free) = (ClaimUsers::default(), OnceCell::new());
     for key in cluster.keys_of(Kind::PersistentVolumeClaim) {
-        reconcile_claim(cluster, &key, &users);
+        reconcile_claim(cluster, &key, &users, &free);
     }
     cluster.idle_tracker.claims_read_pods = users.0.get().is_some();
 }
@@ -300,7 +300,12 @@ impl ClaimUsers {
     }
 }
 
-fn reconcile_claim(cluster: &mut SimCluster, key: &ObjectKey, users: &ClaimUsers) {
+fn reconcile_claim(
+    cluster: &mut SimCluster,
+    key: &ObjectKey,
+    users: &ClaimUsers,
+    free: &OnceCell<FreeVolumes>,
+) {
     let Some(live) = cluster.get_shared(key) else { return };
     let claim = &live.value;
     if is_terminating(claim) {
@@ -327,6 +332,14 @@ fn reconcile_claim(cluster: &mut SimCluster, key: &ObjectKey, users: &ClaimUsers
     let named = ObjectKey::cluster_scoped(Kind::PersistentVolume, text(claim, "/spec/volumeName"));
     if capacity.is_empty() && cluster.get(&named).is_some_and(|volume| is_free_for(volume, key)) {
         bind(cluster, key, &named);
+        return;
+    }
+    // So does a PVC for which a volume is reserved, even if no node can mount that volume.
+    if named.name.is_empty()
+        && let Some(reserved) = free.get_or_init(|| FreeVolumes::new(cluster)).reserved.get(key)
+        && cluster.get(reserved).is_some_and(|it| is_free_for(it, key) && satisfies(it, claim))
+    {
+        bind(cluster, key, reserved);
         return;
     }
     let Some(class) = cluster.storage_class(claim) else { return };
