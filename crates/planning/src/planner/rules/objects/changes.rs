@@ -3,6 +3,7 @@
 use db_engine::cluster::Role;
 use tsinfra_model::k8s::fields::walk::walk;
 use tsinfra_model::k8s::object::{Kind, LABEL_STACK, ObjectKey};
+use tsinfra_model::names;
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::fix::{Fix, KubectlCall, Subcommand};
 use tsinfra_model::plan::rule::Rule;
@@ -155,9 +156,20 @@ fn update(
     let none = Vec::new();
     let conflicts = previewed.map_or(&none, |previewed| &previewed.conflicts);
     let fields = differences::changed_fields(object, live, previewed);
-    if fields.is_empty() || defer_during_replacement(input, found, key, &fields) {
+    if fields.is_empty() {
         return None;
     }
+    if defer_during_replacement(input, found, key, &fields) {
+        // The rules would find the successor's volumes in a tier that its StatefulSet does not use.
+        let is_own = |pod: &ObjectKey| names::set_of_pod(pod).as_ref() == Some(key);
+        if input.declared_lost().iter().any(is_own) {
+            let mut classes = fields;
+            classes.retain(|field| field.path.ends_with(".storageClassName"));
+            refuse_immutable(input, found, key, &classes);
+        }
+        return None;
+    }
+
     let is_refused = refuse_immutable(input, found, key, &recreation::without_recreated(&fields))
         | refuse_shrink(found, key, expansion::size_change(key, &fields))
         | found.merge_refused(quorum::refuse_unsafe_restart(input, key, live, &fields));
