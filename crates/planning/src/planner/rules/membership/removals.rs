@@ -206,7 +206,8 @@ pub fn check_retired_pools(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) ->
 }
 
 /// True if a later plan judges the removal of an undeclared pool. The removal of a control pool is
-/// judged at once, unless a migration has begun to replace the pool.
+/// judged at once, unless a migration has begun to replace the pool, or the pool is left from a
+/// reverted migration.
 fn is_kept_for_now(
     input: &PlanInput<'_>,
     cluster: &ClusterModel<'_>,
@@ -218,7 +219,9 @@ fn is_kept_for_now(
 
     let is_migrating =
         seed::awaits_voter_move(cluster) || seed::must_resume_migration(input, cluster);
-    pool.role != Role::Control || is_migrating
+    let is_left_over = cluster.departing_seed.is_none()
+        && cluster.seed_pool().is_some_and(|seed| seed.live.is_some() && seed.has_claims());
+    pool.role != Role::Control || is_migrating || is_left_over
 }
 
 /// Refuses a scale-in whose members cannot be drained now.
