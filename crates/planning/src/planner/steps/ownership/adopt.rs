@@ -7,7 +7,7 @@ use serde_json::Value;
 use tsinfra_model::inventory::{Inventory, InventoryItem};
 use tsinfra_model::k8s::fields;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
-use tsinfra_model::k8s::views::ObjectView;
+use tsinfra_model::k8s::views::{ObjectView, VolumeView};
 use tsinfra_model::observed::{LiveObject, Observed};
 use tsinfra_model::plan::actions::labels::{self, Relabeling};
 use tsinfra_model::plan::effect::Effect;
@@ -17,7 +17,7 @@ use tsinfra_model::plan::{Change, ChangeOperation};
 use tsinfra_model::stack::Stack;
 use tsinfra_model::world::DryRunRequest;
 
-use crate::desired::Desired;
+use crate::desired::{Desired, preparation};
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::objects::{differences, ownership, parts};
 use crate::planner::input::PlanInput;
@@ -26,6 +26,8 @@ use crate::planner::rules::objects::adoption;
 use crate::planner::state;
 
 const LABEL_SECONDS: u64 = 60;
+
+const USED_VOLUME: &str = "a member of the stack has its data on this volume";
 
 /// The dry-run requests for all adoptable objects, which show what an apply would change in them.
 pub fn dry_run_requests(
@@ -55,8 +57,13 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection)
     let parts = parts::parts(input.stack, input.desired, input.observed);
     let mut adopted: BTreeMap<ObjectKey, &LiveObject> = BTreeMap::new();
     for (key, live) in &input.observed.objects {
-        let Some(labels) = desired_labels(input.desired, key) else { continue };
-        if !selection.selects(key, &parts) || !is_adoptable(input.stack, input.observed, key, live)
+        let (user, model) = match displaced_volume(input, key, live) {
+            Some(DisplacedVolume { claim, sibling }) => (claim, sibling),
+            None => (key.clone(), key),
+        };
+        let Some(labels) = desired_labels(input.desired, model) else { continue };
+        if !selection.selects(&user, &parts)
+            || !is_adoptable(input.stack, input.observed, key, live)
         {
             continue;
         }
@@ -70,14 +77,19 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection)
         }
         // The adoption itself sets the labels.
         fields.retain(|field| !field.path.starts_with(".metadata.labels"));
+        let declared = "it is declared in the stack but not managed by any stack";
+        let (reason, because, summary) = match object {
+            Some(object) => (declared, "the stack declares it", object.summary.clone()),
+            None if model == key => (declared, "the stack declares it", claim_summary(live)),
+            None => (USED_VOLUME, USED_VOLUME, format!("the volume of {}", user.name)),
+        };
         let change = Change {
             operation: ChangeOperation::Adopt,
-            reason: "it is declared in the stack but not managed by any stack".to_owned(),
-            summary: object.map_or_else(|| claim_summary(live), |object| object.summary.clone()),
+            reason: reason.to_owned(),
+            summary,
             fields,
         };
         plan.changes.insert(key.clone(), change);
-        let because = "the stack declares it";
         relabel(plan, key, live, "adopt", because, labels);
         adopted.insert(key.clone(), live);
     }
@@ -103,6 +115,38 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection)
     }
     add_clusters(input, &adopted, &mut inventory);
     plan.inventory = Some(inventory);
+}
+
+/// A member's volume in a local tier, whose directory the stack no longer declares. Only a volume
+/// that the stack manages can move.
+struct DisplacedVolume<'a> {
+    claim: ObjectKey,
+    /// A declared volume of the same tier.
+    sibling: &'a ObjectKey,
+}
+
+fn displaced_volume<'a>(
+    input: &PlanInput<'a>,
+    key: &ObjectKey,
+    live: &LiveObject,
+) -> Option<DisplacedVolume<'a>> {
+    if key.kind != Kind::PersistentVolume || input.desired.objects.contains_key(key) {
+        return None;
+    }
+    preparation::directory(&live.value)?;
+
+    let claim = live.claim_ref()?;
+    let storage = input.model.pools().find_map(|pool| pool.volume(&claim))?;
+    if live.as_volume().claim_uid() != Some(storage.claim?.uid()) {
+        return None;
+    }
+
+    let class = live.as_volume().class_name()?;
+    let tiers = input.stack.storage.keys();
+    let mut first_volumes = tiers.filter_map(|tier| input.desired.volumes_of(tier).next());
+    let (sibling, _) =
+        first_volumes.find(|(_, other)| VolumeView(&other.manifest).class_name() == Some(class))?;
+    Some(DisplacedVolume { claim, sibling })
 }
 
 /// The labels that an object needs, or `None` if the stack does not declare it. PVCs take the
