@@ -59,7 +59,8 @@ use crate::planner::rules::membership::{
     restarts, rollout, shape,
 };
 use crate::planner::rules::objects::{
-    admission, claim_admission, consent, job_images, omissions, partial_plans, renamed, warnings,
+    admission, claim_admission, consent, job_images, omissions, partial_plans, relabeled, renamed,
+    warnings,
 };
 use crate::planner::rules::storage::{member_moves, retained_deletion, unpinned};
 use crate::planner::steps::ownership::{adopt, take_over};
@@ -229,6 +230,8 @@ fn combine(recovery: Plan, mut request: Plan) -> Plan {
     request.changes.extend(changes);
     request.steps.extend(steps);
     request.remedies.extend(remedies);
+    // Both plans report the members that stay on undeclared volumes.
+    request.notes.retain(|note| !notes.contains(note));
     request.notes.splice(..0, notes);
     Plan { refusals, inventory, follow_up, recovering, selection: None, ..request }
 }
@@ -290,6 +293,7 @@ fn build(input: &PlanInput<'_>, mut draft: PlanDraft) -> Plan {
 /// Completes a plan whose steps and refusals are final.
 fn seal(input: &PlanInput<'_>, mut plan: Plan, selection: &Selection) -> Plan {
     plan.refusals.extend(unpinned::refuse_starts(input, &plan).refusals);
+    plan.refusals.extend(relabeled::refuse_deletions(input, &plan).refusals);
     state::record_progress(input, &mut plan);
     plan.format = plan.inventory.required_format(PLAN_FORMAT);
     consent::redirect_to_apply(input, &mut plan.refusals);

@@ -346,3 +346,27 @@ fn claims_of_forgotten_stateful_set_are_ignored() {
         destroy.changes
     );
 }
+
+#[test]
+fn object_without_the_stacks_label_is_not_deleted() {
+    let stack = stack(include_str!("cases/machine-replaced/before.toml"));
+    let service = ObjectKey::namespaced(Kind::Service, "tsdb", "history");
+
+    for (owner, problem) in [(json!("other"), "names stack `other`"), (json!(null), "was removed")]
+    {
+        let world = sandbox();
+        apply_all(&world, &stack);
+        let set_owner = |owner: &Value| {
+            let patch = json!({ "metadata": { "labels": { "tsinfra.dev/stack": owner } } });
+            world.modify_cluster(|cluster| cluster.edit_as("kubectl", &service, &patch)).unwrap();
+        };
+
+        set_owner(&owner);
+        let refusals = destroy_plan(&world, &stack).refusals;
+        let [refusal] = refusals.as_slice() else { panic!("{refusals:?}") };
+        assert!(refusal.rule == Rule::Foreign && refusal.reason.contains(problem), "{refusal:?}");
+
+        set_owner(&json!(stack.name));
+        destroy_all(&world, &stack);
+    }
+}

@@ -7,7 +7,7 @@ use serde_json::json;
 use super::actions::volume::node_affinity;
 use super::invocation::{kubectl, quoted};
 use super::{Connection, Refusal};
-use crate::k8s::object::{Kind, LABEL_FORCE_REMOVED, ObjectKey};
+use crate::k8s::object::{Kind, LABEL_FORCE_REMOVED, LABEL_STACK, ObjectKey};
 use crate::stack::addresses::ResourceAddress;
 
 const UNBIND: &str = r#"'{"spec":{"claimRef":{"uid":null,"resourceVersion":null}}}'"#;
@@ -72,6 +72,11 @@ pub enum KubectlCall {
     Rebind(ObjectKey),
     /// Gives a `hostPath` volume a node affinity. The user replaces [`HOSTNAME_PLACEHOLDER`].
     Pin(ObjectKey),
+    /// Restores the label that names an object's stack.
+    SetOwner {
+        object: ObjectKey,
+        stack: String,
+    },
     Scale {
         set: ObjectKey,
         replicas: u32,
@@ -263,6 +268,9 @@ impl KubectlCall {
             Self::Describe(key) => format!("describe {}", resource(key)),
             Self::PreviousLog(pod) => format!("logs {} --previous", quoted(pod)),
             Self::Uncordon(node) => format!("uncordon {}", quoted(node)),
+            Self::SetOwner { object, stack } => {
+                format!("label --overwrite {} {LABEL_STACK}={}", resource(object), quoted(stack))
+            }
             Self::MarkFailed(key) => {
                 format!("label --overwrite {} {LABEL_FORCE_REMOVED}=true", resource(key))
             }

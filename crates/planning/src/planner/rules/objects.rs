@@ -10,6 +10,7 @@ pub mod adoption;
 pub mod drift;
 pub mod stored_stack;
 pub mod renamed;
+pub mod relabeled;
 pub mod consent;
 pub mod omissions;
 pub mod takeover;
