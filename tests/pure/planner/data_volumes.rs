@@ -185,3 +185,14 @@ fn state_has_a_new_major_format_before_any_claim_exists() {
     assert!(first.format.major > 2);
     assert_eq!(plan(&sandbox(), &stack(PLAIN)).format.major, 1);
 }
+
+#[test]
+fn status_has_room_for_eight_data_volumes() {
+    let (world, stack) = (sandbox(), stack(&cloud("20Gi", 8)));
+    apply_all(&world, &stack);
+
+    let seen = block_on(survey::observe_health(&world, &stack, &[])).unwrap();
+    let text = render::status::text(&seen.stack, &seen.desired, &seen.observed, Default::default());
+    let row = text.lines().find(|line| line.contains(MEMBERS[0])).unwrap();
+    assert!(row.contains("Bound 8 x 20Gi") && !row.contains("data2"), "{text}");
+}

@@ -11,6 +11,9 @@ use crate::render::text::{escape_untrusted, paragraph};
 /// A forecast beyond this number of days is not shown as a number.
 const DAYS_MAX: u64 = 365;
 
+/// With more data volumes, the USED cell has room only for the fullest.
+const DATA_DISKS_MAX: usize = 2;
+
 /// Formats the USED cell, such as `62% 41d left`. A lower bound starts with `>`.
 pub(super) fn cell(disks: &[Disk]) -> String {
     let describe = |disk: &Disk| {
@@ -28,7 +31,14 @@ pub(super) fn cell(disks: &[Disk]) -> String {
         };
         format!("{name}{bound}{}%{left}", disk.usage.percent())
     };
-    let cells = Vec::from_iter(disks.iter().map(describe));
+
+    let data = Vec::from_iter(disks.iter().filter(|disk| disk.content.is_data()));
+    let fullest = data.iter().rev().max_by_key(|disk| disk.usage.percent()).map(|it| it.content);
+    let is_shown = |disk: &&Disk| {
+        data.len() <= DATA_DISKS_MAX || !disk.content.is_data() || Some(disk.content) == fullest
+    };
+
+    let cells = Vec::from_iter(disks.iter().filter(is_shown).map(describe));
     if cells.is_empty() { "?".to_owned() } else { cells.join(", ") }
 }
 

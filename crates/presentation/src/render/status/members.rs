@@ -177,8 +177,19 @@ fn claims(member: &MemberModel<'_>, observed: &Observed) -> String {
         _ => claim.capacity.unwrap_or(claim.request).to_owned(),
     };
     let data = diagnose(VolumeContent::Data);
-    let mut cell = data.map_or("-".to_owned(), |claim| format!("{} {}", phase(claim), size(claim)));
-    for content in VolumeContent::ALL.into_iter().skip(1) {
+
+    // A cell has no room for eight data volumes, so it counts those that equal the first.
+    let state = |claim| (phase(claim), size(claim));
+    let is_like_first = |content: &VolumeContent| {
+        content.is_data() && data.is_some() && diagnose(*content).map(state) == data.map(state)
+    };
+    let mut cell = match (data.map(state), VolumeContent::data().filter(is_like_first).count()) {
+        (None, _) => "-".to_owned(),
+        (Some((phase, size)), 1) => format!("{phase} {size}"),
+        (Some((phase, size)), count) => format!("{phase} {count} x {size}"),
+    };
+
+    for content in VolumeContent::ALL.into_iter().filter(|content| !is_like_first(content)) {
         let Some(claim) = diagnose(content) else { continue };
         cell += &if data.map(phase) == Some(phase(claim)) {
             format!(", {} {}", content.as_str(), size(claim))
