@@ -28,7 +28,7 @@ use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::k8s::scheduling::zone_of_volume;
 use tsinfra_model::lock::{LEASE_DURATION, REQUEST_TIMEOUT, StackLock};
 use tsinfra_model::observed::Observed;
-use tsinfra_model::plan::fix::{Fix, KubectlCall, Subcommand};
+use tsinfra_model::plan::fix::{self, Fix, KubectlCall, Subcommand};
 use tsinfra_model::plan::invocation::Invocation;
 use tsinfra_model::plan::redact::log_tail;
 use tsinfra_model::plan::step::Action;
@@ -39,7 +39,7 @@ use self::problem::ProblemAdvisor;
 use crate::health::cluster::outage;
 use crate::health::problems::HealthProblem;
 use crate::model::concerns::memory_fix;
-use crate::model::irrecoverable::{RENAME_HINT, is_on_lost_local_disk};
+use crate::model::irrecoverable::{RENAME_HINT, is_on_lost_local_disk, steps_for_hung_leader};
 use crate::model::retained::RetainedVolume;
 use crate::planner::rules::databases::login;
 use crate::survey::{StackSurvey, connection};
@@ -234,6 +234,18 @@ fn diagnosis(survey: &StackSurvey, invocation: &Invocation, problem: &HealthProb
         Connection::Sandbox => Fix::Command(Subcommand::SandboxRecover(fault.to_owned())),
         _ => Fix::Kubectl(call),
     };
+    let cluster = model.cluster(&pool.cluster.name);
+    if let Some(cluster) = cluster
+        && let Some(mut fixes) = steps_for_hung_leader(&survey.stack, cluster, member)
+    {
+        let why = format!(
+            "{why}. The database's leader may hang until that pod runs. {RENAME_HINT}If the disk is \
+             lost, start the pod on an empty volume: {}. Then check again:",
+            fix::clauses(&fixes, &target, &survey.stack.namespace).join(", then ")
+        );
+        fixes.push(Subcommand::Status.into());
+        return Advice::in_steps(&survey.stack, invocation, why, fixes);
+    }
     if let Some(node) = member.failed_node() {
         let why = format!("{why}. Recover {node}, and the member restarts automatically.");
         let describe = KubectlCall::Describe(ObjectKey::cluster_scoped(Kind::Node, node));

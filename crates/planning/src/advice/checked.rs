@@ -56,6 +56,10 @@ impl Advice {
                 fixes.push(Fix::Consent(consents.clone()));
                 replace
             }
+            _ if !consents.is_empty() => {
+                why += &format!(" Each consent belongs to `{replace}`.");
+                Subcommand::Plan
+            }
             _ => Subcommand::Plan,
         };
         fixes.push(command.into());

@@ -4,6 +4,7 @@ use db_engine::cluster::Role;
 use tsinfra_model::diagnosis::member::MemberCondition;
 use tsinfra_model::k8s::object::LABEL_TIER;
 use tsinfra_model::observed::{LiveObject, Observed};
+use tsinfra_model::plan::fix::{Fix, StackChange, Subcommand};
 use tsinfra_model::plan::upgrade::UpgradeBackup;
 use tsinfra_model::stack::Stack;
 use tsinfra_model::wording::summarize_names;
@@ -29,6 +30,9 @@ pub struct IrrecoverableLoss {
 pub const RENAME_HINT: &str = "If the node was renamed, or its disk has moved, change the volume's \
                                node in the stack and apply. ";
 
+/// [`RENAME_HINT`] for the start of a refusal's help.
+pub const RENAME_CLAUSE: &str = "if the node was renamed, or its disk has moved, change the volume's node in the stack and apply";
+
 /// True if a member has lost the node of its volume in a local tier.
 pub fn is_on_lost_local_disk(member: &MemberModel<'_>) -> bool {
     let is_local = |volume: &LiveObject| {
@@ -36,6 +40,33 @@ pub fn is_on_lost_local_disk(member: &MemberModel<'_>) -> bool {
     };
     matches!(member.condition(), MemberCondition::NodeLost { .. })
         && member.volumes().any(|(_, volume)| is_local(volume))
+}
+
+/// Returns the steps that give a lost member a pod again, if its database may hang without one.
+/// `replace` needs a database that responds, so it cannot take these steps itself.
+pub fn steps_for_hung_leader(
+    stack: &Stack,
+    cluster: &ClusterModel<'_>,
+    member: &MemberModel<'_>,
+) -> Option<Vec<Fix>> {
+    let mut causes = cluster.outage?.causes.iter();
+    if !cluster.engine.info().leader_needs_all_names
+        || !causes.any(|cause| cluster.engine.may_lack_leader(*cause))
+        || !is_on_lost_local_disk(member)
+        || !member.is_unschedulable()
+    {
+        return None;
+    }
+
+    let tier = member.volumes().find_map(|(_, volume)| volume.label(LABEL_TIER))?;
+    let tier = stack.tier_address(tier);
+    let mut fixes: Vec<Fix> = vec![
+        StackChange::AddVolumes(tier.clone()).into(),
+        Subcommand::ApplyTarget(tier.to_string()).into(),
+    ];
+    fixes.extend(member.claims.iter().map(|(claim, _)| Fix::delete(claim)));
+    fixes.push(Fix::delete(&member.key));
+    Some(fixes)
 }
 
 /// How a member has lost its data.

@@ -18,7 +18,7 @@ use tsinfra_model::wording;
 
 use crate::desired::members;
 use crate::model::cluster::ClusterModel;
-use crate::model::irrecoverable::RENAME_HINT;
+use crate::model::irrecoverable::{RENAME_CLAUSE, RENAME_HINT, is_on_lost_local_disk};
 use crate::model::member::MemberModel;
 use crate::model::pool::PoolModel;
 use crate::planner::facts::membership::dead_member::{
@@ -31,7 +31,6 @@ use crate::planner::facts::objects::nodes::{
 };
 use crate::planner::facts::objects::recreation;
 use crate::planner::facts::objects::{nodes, ownership};
-use crate::planner::facts::storage::free_volumes::node_capacity;
 use crate::planner::findings::{Changes, Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
 use crate::planner::rules::membership::forced_removals::FIX_RESCHEDULE;
@@ -73,7 +72,11 @@ pub fn check(input: &PlanInput<'_>) -> Findings {
             )),
             Err(error) => Some(replacements::refusal(input, lost, error)),
         };
-        if let Some(refusal) = refused {
+        if let Some(mut refusal) = refused {
+            // The user must learn of the way that keeps the data before any consent to lose it.
+            if !refusal.consents.is_empty() && is_on_lost_local_disk(lost.member) {
+                refusal.help = format!("{RENAME_CLAUSE}. Otherwise, {}", refusal.help);
+            }
             found.refuse(&lost.pool.address, Rule::Replace, refusal.with_prefix(&lost.pod.name));
         }
     }
@@ -151,11 +154,10 @@ fn report_member(
                 ),
             },
         };
-        let is_local = !node_capacity::local_volumes(input, pool.declared).is_empty();
         let text = format!(
             "The Kubernetes node of {name} is down, and the database cannot reach the member. \
              {}If the node will not recover, {fix}.",
-            if is_local { RENAME_HINT } else { "" }
+            if is_on_lost_local_disk(member) { RENAME_HINT } else { "" }
         );
         let fix =
             if can_replace { MemberFix::Replace } else { MemberFix::ResolveNote(text.clone()) };

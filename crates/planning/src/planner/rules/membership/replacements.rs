@@ -13,6 +13,7 @@ use tsinfra_model::plan::rule::Rule;
 use crate::model::irrecoverable::IrrecoverableLoss;
 use crate::model::irrecoverable::MemberLoss;
 use crate::model::irrecoverable::restore_help;
+use crate::model::irrecoverable::steps_for_hung_leader;
 use crate::model::member::MemberModel;
 use crate::model::pool::PoolModel;
 use crate::model::retained::RetainedVolume;
@@ -146,18 +147,28 @@ fn second_cluster_refusal(input: &PlanInput<'_>, lost: &DeadMember<'_>) -> Refus
 fn unreachable_refusal(input: &PlanInput<'_>, lost: &DeadMember<'_>) -> RefusalDraft {
     let gone = lost.cluster.pools.iter().filter(|pool| pool.live.is_none());
     let deleted = gone.min_by_key(|pool| pool.role != Role::Control);
-    let help = match deleted {
-        Some(pool) => {
-            format!("{} does not exist, so {}", pool.stateful_set, restore_pool_help(pool))
-        }
-        None => "restore access to the database first".to_owned(),
+    let for_leader = steps_for_hung_leader(input.stack, lost.cluster, lost.member);
+    let (help, fixes) = match (deleted, for_leader) {
+        (Some(pool), _) => (
+            format!("{} does not exist, so {}", pool.stateful_set, restore_pool_help(pool)),
+            vec![restore_pool(pool).into()],
+        ),
+        (None, Some(fixes)) => (
+            format!(
+                "the database's leader may hang until the member has a running pod. If its disk is \
+                 lost, {}, and follow `tsinfra status STACK`",
+                input.describe(&fixes)
+            ),
+            fixes,
+        ),
+        (None, None) => ("restore access to the database first".to_owned(), Vec::new()),
     };
     let why = describe_outage(input, lost.name);
     RefusalDraft::new(
         format!("cannot check for data loss while the database does not respond: {why}"),
         help,
     )
-    .with_fixes(deleted.map(restore_pool))
+    .with_fixes(fixes)
 }
 
 pub fn describe_outage<'a>(input: &PlanInput<'a>, cluster: &str) -> &'a str {

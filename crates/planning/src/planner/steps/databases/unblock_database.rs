@@ -17,6 +17,7 @@ use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
 use crate::model::replication::unrepaired;
 use crate::model::roster::{KeyedObject, RosterFilter, RosterPool};
+use crate::model::volume::VolumeData;
 use crate::planner::draft::PlanDraft;
 use crate::planner::facts::databases::versions::{
     degraded_consent, is_restart_forced, planned_upgrade,
@@ -202,7 +203,14 @@ fn restart_suspects<'a>(
             degraded_consent(address)
         ),
     );
-    let until = waits::until_idle(cluster);
+    // The replicas of a member on an empty volume do not run again, so the database is never idle.
+    let until = if cluster.members().any(|member| member.data == VolumeData::Replaced) {
+        let intact = cluster.members().filter(|it| it.has_intact_data() && it.may_respond());
+        let addresses = intact.map(|member| member.address.clone()).collect();
+        Until::Joined { cluster: cluster.name.to_owned(), addresses, leaderless: None }
+    } else {
+        waits::until_idle(cluster)
+    };
     let title = format!("wait for the database of cluster `{}` to respond", address.name());
     let because = "the restart triggers a new leader election";
     let timeout = pool.ready_within_seconds + JOIN_TIMEOUT_SECONDS;
