@@ -41,6 +41,7 @@ mod apply_properties;
 mod sequential_drains;
 mod locked;
 mod lost;
+mod lost_leader;
 mod maintenance;
 mod member_moves;
 mod region_migration;

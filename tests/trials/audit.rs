@@ -22,8 +22,6 @@ mod stacks;
 mod tolerance;
 mod volumes;
 
-use std::ops::Range;
-
 use tsinfra::rehearsal::soak::map_parallel;
 
 use self::choices::StoredHistory;
@@ -34,7 +32,7 @@ use crate::seed::seed;
 /// The histories that have found a bug, one per line.
 const REGRESSIONS: &str = include_str!("audit/regressions.jsonl");
 
-fn generated(seeds: Range<u64>) -> impl Iterator<Item = StoredHistory> {
+fn generated(seeds: impl Iterator<Item = u64>) -> impl Iterator<Item = StoredHistory> {
     seeds.map(|seed| StoredHistory { seed, choices: Vec::new() })
 }
 
@@ -119,7 +117,7 @@ fn new_histories_have_no_false_statement() {
 #[test]
 #[ignore = ".ci/run fast"]
 fn databases_stay_on_their_pools() {
-    audit(generated(0..20), Mix::PLACED);
+    audit(generated((0..20).chain([1_288_597_053, 1_288_597_066])), Mix::PLACED);
 }
 
 #[test]
@@ -131,7 +129,7 @@ fn placed_histories_have_no_false_statement() {
 #[test]
 #[ignore = ".ci/run fast"]
 fn members_stay_with_their_host_paths() {
-    audit(generated(0..20).chain(generated(910_045..910_046)), Mix::HOST_PATHS);
+    audit(generated((0..20).chain([910_045, 1_802_597_161])), Mix::HOST_PATHS);
 }
 
 #[test]
@@ -143,7 +141,10 @@ fn host_path_histories_have_no_false_statement() {
 #[test]
 #[ignore = ".ci/run fast"]
 fn members_follow_their_machines() {
-    audit(generated(0..20), Mix::MACHINES);
+    let small = [210, 270, 5009, 5333, 5476, 7332, 7462];
+    let large = [561, 566, 689, 704, 719, 772, 790, 907, 912, 1098, 1129, 1130, 1318, 1492, 1495];
+    let found = small.into_iter().chain(large.map(|offset| 1_984_348_000 + offset));
+    audit(generated((0..20).chain(found)), Mix::MACHINES);
 }
 
 #[test]
@@ -156,4 +157,10 @@ fn machine_histories_have_no_false_statement() {
 #[ignore = ".ci/explore fast"]
 fn dense_histories_have_no_false_statement() {
     audit_new(Mix::DENSE);
+}
+
+#[test]
+#[ignore = ".ci/run fast"]
+fn dense_histories_that_found_a_bug_pass() {
+    audit(generated([1_735_172_515].into_iter()), Mix::DENSE);
 }

@@ -144,6 +144,9 @@ pub struct Plan {
     /// only the text of these fixes.
     #[serde(skip)]
     pub remedies: BTreeMap<String, Remedy>,
+    /// The `same-disk` consents that notes offer for members whose volumes have a new node.
+    #[serde(skip)]
+    pub offered_disks: Vec<String>,
     /// The pod names of members that are down, and that no step restores or waits for.
     #[serde(default)]
     pub missing: Vec<String>,

@@ -12,7 +12,7 @@ const ENGINES: [&str; 3] = ["iotdb", "tdengine", "kaiwudb"];
 const IOTDB: &str = include_str!("cases/machine-replaced/before.toml");
 
 /// Returns a stack with three members in each pool, which all hold every row.
-fn three_machines(engine: &str) -> String {
+pub(super) fn three_machines(engine: &str) -> String {
     let version = match engine {
         "iotdb" => return IOTDB.to_owned(),
         "tdengine" => "3.3.6.6",
@@ -28,7 +28,7 @@ fn three_machines(engine: &str) -> String {
     )
 }
 
-fn loaded(text: &str) -> Sandbox {
+pub(super) fn loaded(text: &str) -> Sandbox {
     let world = sandbox();
     apply_all(&world, &stack(text));
     let load = Load { databases: 1, groups: 3, bytes: 1 << 30, partitions: 1 };
@@ -336,11 +336,96 @@ fn replaceable_member_gets_a_note_instead_of_a_refusal() {
     let wanted = stack(&text.replace("worker-1", "worker-4"));
     let world = monitored(&start, &wanted);
     let consents = same_disk(&members, "worker-4");
-    assert!(apply_all(&world, &wanted).note_lines().concat().contains(&consents[0]));
+    let first = apply_all(&world, &wanted);
+    assert!(first.note_lines().concat().contains(&consents[0]));
+    assert_eq!(first.offered_disks, consents);
+
+    let replacement = plan(&world, &Task::replace(&world, &wanted, &members[0]));
+    let warning = replacement.note_lines().concat();
+    assert!(warning.contains("Continue only if the disk") && warning.contains(&consents[0]));
 
     finish(&world, &wanted, &consents);
     assert_eq!(members_on(&world.sandbox, "worker-4"), members);
     assert_same_database(&world, &healthy, "after an apply");
+}
+
+#[test]
+fn volume_for_a_replacement_is_reserved_only_while_the_member_needs_it() {
+    let text = IOTDB.replace("replication = 3", "replication = 2");
+    let text = text.replace("replication   = 3", "replication = 2");
+    let world = loaded(&text);
+    let reserved = || {
+        let cluster = world.snapshot();
+        let on_new_node = cluster
+            .of_kind(Kind::PersistentVolume)
+            .filter(|(key, _)| key.name.contains("worker-4"));
+        Vec::from_iter(on_new_node.map(|(_, volume)| volume["spec"]["claimRef"].is_object()))
+    };
+
+    world.modify_cluster(|it| it.fail_node("worker-1", std::time::Duration::from_secs(1200)));
+    rest(&world, 600);
+    apply_all(&world, &stack(&text.replace("worker-1", "worker-4")));
+    assert_eq!(reserved(), [true, true]);
+
+    // The node recovers, and the new volumes become spares.
+    rest(&world, 1200);
+    let mut lines = Vec::new();
+    for line in text.lines() {
+        lines.push(line.to_owned());
+        lines.extend(line.contains("worker-1").then(|| line.replace("worker-1", "worker-4")));
+    }
+    let with_spares = stack(&lines.join("\n"));
+    apply_all(&world, &with_spares);
+    apply_all(&world, &with_spares);
+    assert_eq!(reserved(), [false, false]);
+    assert_settled(&world, &with_spares);
+}
+
+/// The members of the old pool must run before they can be drained.
+#[test]
+fn members_of_a_removed_pool_follow_a_renamed_node() {
+    let start = loaded(IOTDB);
+    let (members, rows) = (members_on(&start, "worker-1"), census(&start).groups.len());
+    rename(&start, "worker-1");
+
+    let text = IOTDB.replace("worker-1", "worker-4").replace("pool.data]", "pool.next]");
+    let text = text.replace("tier = \"ssd\"", "tier = \"cloud\"");
+    let wanted = stack(&format!(
+        "{text}[storage.cloud]\nkind = \"csi\"\nreclaim = \"retain\"\nprovisioner = \"ebs.csi.aws.com\"\n"
+    ));
+    let world = monitored(&start, &wanted);
+
+    let consents = same_disk(&members, "worker-4");
+    let refused = plan(&world, &wanted);
+    let shown = render::plan::plan(&refused, render::plan::Style::default());
+    assert!(consents.iter().all(|consent| shown.contains(consent)), "{shown}");
+
+    let first = plan_for(&world, &wanted, PlanPurpose::Apply, &consents);
+    assert!(run(&world, &first).is_complete(&first));
+    assert_eq!(members_on(&world.sandbox, "worker-4"), members);
+
+    finish(&world, &wanted, &["cluster.history.same-node".to_owned()]);
+    let groups = census(&world.sandbox).groups;
+    let mut replicas = groups.values().flat_map(|group| group.replicas.values());
+    assert!(replicas.all(|replica| replica.is_complete && !replica.pod.contains("-data-")));
+    assert_eq!((groups.len(), world.violations()), (rows, Vec::new()));
+}
+
+#[test]
+fn member_without_a_volume_does_not_get_the_disk_of_a_renamed_node() {
+    let text = three_machines("kaiwudb");
+    let start = loaded(&text);
+    let (renamed, other) = (members_on(&start, "worker-1"), members_on(&start, "worker-2"));
+    start.modify_cluster(|cluster| {
+        let claim = format!("data-{}", other[0]);
+        cluster.delete(&ObjectKey::namespaced(Kind::PersistentVolumeClaim, "tsdb", claim));
+        cluster.delete(&ObjectKey::namespaced(Kind::Pod, "tsdb", &other[0]));
+    });
+    rename(&start, "worker-1");
+
+    let refused = plan(&start, &stack(&text.replace("worker-1", "worker-4")));
+    let consents = Vec::from_iter(refused.refusals.iter().flat_map(|it| it.consents.clone()));
+    assert_eq!(consents, same_disk(&renamed, "worker-4"), "{:?}", refused.refusals);
 }
 
 #[test]

@@ -141,11 +141,7 @@ fn rounds(choices: &mut Choices, site: &mut Site, mix: Mix) -> Audit {
         site.audit_tolerance()?;
         site.audit_volumes(&before)?;
 
-        let command = match choices.next(|dice| Command::random(dice, site)) {
-            // Without `prepare`, nothing keeps an empty member off the renamed node's full disks.
-            Command::Replace(_) if site.has_unfinished_rename() => Command::Apply,
-            command => command,
-        };
+        let command = choices.next(|dice| Command::random(dice, site));
         if !edit_and_run(choices, site, command, &versions)? {
             site.document = declared;
         } else if site.document != declared {

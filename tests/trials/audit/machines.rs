@@ -11,7 +11,7 @@ use tsinfra::sandbox::SimCluster;
 
 use super::dice::Dice;
 use super::site::{Applied, Audit, Site};
-use super::stacks::{self, names};
+use super::stacks::{self, NAMESPACE, names};
 
 /// Gives every pool its own local tier, with or without a spare volume. Some pools get two members
 /// on each node.
@@ -88,7 +88,9 @@ impl MachineChange {
             }
         });
         if self.is_rename {
-            site.renamed_nodes.insert(self.old.clone(), self.new.clone());
+            let claims = volumes_on(&site.sandbox.snapshot(), &self.old);
+            let disk = |claim| MovedDisk { claim, old: self.old.clone(), new: self.new.clone() };
+            site.moved_disks.extend(claims.into_iter().map(disk));
             site.has_failed = true;
         }
         site.pass(120);
@@ -103,21 +105,38 @@ impl MachineChange {
     }
 }
 
-/// Returns the names of the PVCs whose volumes are on a node.
+/// Returns the names of the PVCs that the volumes on a node belong to.
 fn volumes_on(world: &SimCluster, node: &str) -> Vec<String> {
-    let volumes = world.of_kind(Kind::PersistentVolume).filter(|(_, volume)| {
-        volume["status"]["phase"] == "Bound"
-            && volume["spec"]["nodeAffinity"] == node_affinity(node)
-    });
-    volumes
+    let volumes = world.of_kind(Kind::PersistentVolume);
+    let on_node = volumes.filter(|(_, it)| it["spec"]["nodeAffinity"] == node_affinity(node));
+    on_node
         .filter_map(|(_, it)| Some(it["spec"]["claimRef"]["name"].as_str()?.to_owned()))
         .collect()
 }
 
+/// The disk of a PVC, whose node was renamed.
+#[derive(Clone)]
+pub(super) struct MovedDisk {
+    claim: String,
+    old: String,
+    new: String,
+}
+
+impl MovedDisk {
+    /// True if the PVC's volume names the old node, or an interrupted plan has deleted that volume.
+    fn is_awaited(&self, world: &SimCluster) -> bool {
+        let key = ObjectKey::namespaced(Kind::PersistentVolumeClaim, NAMESPACE, &self.claim);
+        let name = world.get(&key).and_then(|claim| claim["spec"]["volumeName"].as_str());
+        name.is_some_and(|name| {
+            let volume = world.get(&ObjectKey::cluster_scoped(Kind::PersistentVolume, name));
+            volume.is_none_or(|volume| volume["spec"]["nodeAffinity"] == node_affinity(&self.old))
+        })
+    }
+}
+
 impl Site {
     pub(super) fn has_unfinished_rename(&self) -> bool {
-        let is_in_use = |old: &String| !volumes_on(&self.sandbox.snapshot(), old).is_empty();
-        self.renamed_nodes.keys().any(is_in_use)
+        self.moved_disks.iter().any(|disk| disk.is_awaited(&self.sandbox.snapshot()))
     }
 
     /// Corrects a `same-disk` consent, if its member's node was renamed. Only the user knows to which
@@ -127,10 +146,9 @@ impl Site {
         let suffix = format!("-{}", address.rsplit('.').next()?);
         let world = self.sandbox.snapshot();
 
-        let has_member =
-            |old: &str| volumes_on(&world, old).iter().any(|claim| claim.ends_with(&suffix));
-        let (_, new) = self.renamed_nodes.iter().find(|(old, _)| has_member(old))?;
-        Some(format!("{address}={new}"))
+        let mut disks = self.moved_disks.iter();
+        let disk = disks.rfind(|disk| disk.claim.ends_with(&suffix) && disk.is_awaited(&world))?;
+        Some(format!("{address}={}", disk.new))
     }
 
     /// Returns the consents that a plan's notes offer for the members of renamed nodes.

@@ -236,6 +236,18 @@ impl Engineer<'_> {
                 if stacks::parse(document).is_err() {
                     document["cluster"][cluster]["pool"] = pools.clone();
                 }
+                // The validation rejects a [[moved]] block whose target is no longer declared.
+                if stacks::parse(document).is_err() {
+                    let declared = names(&document["cluster"][cluster]["pool"]);
+                    let prefix = format!("cluster.{cluster}.pool.");
+                    if let Some(moved) = document.get_mut("moved").and_then(Value::as_array_mut) {
+                        moved.retain(|block| {
+                            let target =
+                                block["to"].as_str().and_then(|to| to.strip_prefix(&prefix));
+                            target.is_none_or(|target| declared.iter().any(|name| name == target))
+                        });
+                    }
+                }
                 // `validate` then names each database that still lists a pool by its later name.
                 if stacks::parse(document).is_err() {
                     *document = stacks::without_placed_databases(document);
@@ -254,11 +266,14 @@ impl Engineer<'_> {
                 return self.edit(&StackChange::RestorePool(old.clone()));
             }
             StackChange::AddVolumes(tier) => {
+                let disks = volumes_per_member(document, tier.name());
                 let volumes = document["storage"][tier.name()]["volumes"].as_array_mut().unwrap();
                 let count = volumes.len();
-                // One for each zone.
+                // One node for each zone.
                 for node in count + 1..=count + 3 {
-                    volumes.push(json!({ "node": format!("worker-{node}"), "path": format!("/mnt/{}/0", tier.name()), "capacity": "200Gi" }));
+                    for disk in 0..disks {
+                        volumes.push(json!({ "node": format!("worker-{node}"), "path": format!("/mnt/{}/{disk}", tier.name()), "capacity": "200Gi" }));
+                    }
                 }
             }
             StackChange::SetReplicas { cluster, database, replicas } => {
@@ -277,6 +292,14 @@ impl Engineer<'_> {
             .map(drop)
             .map_err(|errors| format!("the advised edit is invalid: {errors}"))
     }
+}
+
+/// Returns the most data volumes that one member has in a tier.
+fn volumes_per_member(document: &Value, tier: &str) -> u64 {
+    let clusters = document["cluster"].as_object().unwrap().values();
+    let pools = clusters.flat_map(|cluster| cluster["pool"].as_object().unwrap().values());
+    let storage = pools.map(|pool| &pool["storage"]).filter(|storage| storage["tier"] == tier);
+    storage.filter_map(|storage| storage["data_volumes"].as_u64()).max().unwrap_or(1)
 }
 
 fn audit_length(advice: &Advice) -> Audit {

@@ -23,7 +23,7 @@ use tsinfra::survey::{PlanError, PlanRequest, plan_selection};
 
 pub(super) use super::commands::Command;
 use super::host_paths::DataNodes;
-use super::machines::LocalData;
+use super::machines::{LocalData, MovedDisk};
 use super::stacks::{self, NAMESPACE, names};
 use super::{exemptions, fulfillment, impact, layout};
 
@@ -79,8 +79,7 @@ pub(super) struct Site {
     pub(super) has_failed: bool,
     pub(super) data_nodes: DataNodes,
     local_data: LocalData,
-    /// The new name of each renamed node.
-    pub(super) renamed_nodes: BTreeMap<String, String>,
+    pub(super) moved_disks: Vec<MovedDisk>,
     pub(super) log: Vec<String>,
 }
 
@@ -94,7 +93,7 @@ impl Site {
             has_failed: false,
             data_nodes: DataNodes::default(),
             local_data: LocalData::default(),
-            renamed_nodes: BTreeMap::new(),
+            moved_disks: Vec::new(),
         }
     }
 
@@ -107,7 +106,7 @@ impl Site {
             has_failed: self.has_failed,
             data_nodes: self.data_nodes.clone(),
             local_data: self.local_data.clone(),
-            renamed_nodes: self.renamed_nodes.clone(),
+            moved_disks: self.moved_disks.clone(),
         }
     }
 
@@ -210,7 +209,14 @@ impl Site {
         let (stop, progress) = (AtomicBool::new(false), Cell::new(0));
         let refusals = RefCell::new(Vec::new());
         let start = Cell::new(Start::Requested);
-        let approve = |_: &Plan| {
+        let has_renamed_node = self.has_unfinished_rename();
+        let approve = |plan: &Plan| {
+            // The user knows that the disk is not lost, and reads the warning.
+            let warns_of_rename = |note: &String| note.contains("Continue only if the disk");
+            if has_renamed_node && plan.note_lines().iter().any(warns_of_rename) {
+                return false;
+            }
+
             // The moves after a restart are a new request, which the restart's plan cannot foresee.
             if start.get() == Start::Covered {
                 start.set(Start::Requested);
@@ -253,7 +259,13 @@ impl Site {
                         stop.store(true, Ordering::Relaxed);
                     }
                 }
-                ReconcileEvent::Planned(plan) => refusals.borrow_mut().clone_from(&plan.refusals),
+                ReconcileEvent::Planned(plan) => {
+                    // A refusal ends its request. A drill then removes its copy in a new one.
+                    if !plan.refusals.is_empty() {
+                        start.set(Start::Requested);
+                    }
+                    refusals.borrow_mut().clone_from(&plan.refusals);
+                }
                 _ => {}
             }
             log.borrow_mut()

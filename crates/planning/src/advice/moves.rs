@@ -1,7 +1,7 @@
 //! The advice for members whose local volumes have a new node. Such a member looks lost, but its data
 //! is intact.
 
-use tsinfra_model::k8s::object::LABEL_MOVING;
+use tsinfra_model::k8s::object::{LABEL_FORCE_REMOVED, LABEL_MOVING};
 use tsinfra_model::plan::Plan;
 use tsinfra_model::plan::fix::{Fix, Subcommand};
 use tsinfra_model::plan::invocation::Invocation;
@@ -13,16 +13,20 @@ use crate::survey::StackSurvey;
 
 pub(super) fn next(survey: &StackSurvey, plan: &Plan, invocation: &Invocation) -> Option<Advice> {
     let refusals = plan.refusals.iter().filter(|refusal| refusal.rule == Rule::Move);
-    let consents = Vec::from_iter(refusals.flat_map(|refusal| refusal.consents.clone()));
+    let mut consents = Vec::from_iter(refusals.flat_map(|refusal| refusal.consents.clone()));
+    consents.extend(plan.offered_disks.iter().cloned());
     if !consents.is_empty() {
         let why = "The stack has a new node for volumes whose old node is down or deleted. If \
-                   their disks are now on the new node, run:";
+                   their disks are lost, `tsinfra plan STACK` shows the next step. If they are now \
+                   on the new node, run:";
         let fixes = vec![Fix::Consent(consents), Subcommand::Apply.into()];
         return Some(Advice::in_steps(&survey.stack, invocation, why.to_owned(), fixes));
     }
 
     let is_moving = |member: &&MemberModel<'_>| {
-        member.claims.iter().any(|(_, claim)| claim.label(LABEL_MOVING).is_some())
+        member.claims.iter().any(|(_, claim)| {
+            claim.label(LABEL_MOVING).is_some() && claim.label(LABEL_FORCE_REMOVED).is_none()
+        })
     };
     let model = survey.model();
     let member = model.clusters.iter().flat_map(|cluster| cluster.members()).find(is_moving)?;

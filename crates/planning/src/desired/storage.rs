@@ -176,6 +176,20 @@ pub fn bound_to(manifest: &Value, volume: &ObjectKey, claim: &ObjectKey, uid: &s
     manifest
 }
 
+/// Returns a copy of a volume's manifest that only a PVC with this name can bind.
+pub fn held_for(manifest: &Value, claim: &ObjectKey) -> Value {
+    let mut manifest = manifest.clone();
+    manifest["spec"]["claimRef"] = json!({ "namespace": claim.namespace, "name": claim.name });
+    manifest
+}
+
+/// True if a volume was created with [`held_for`], and no PVC has bound it yet. Kubernetes adds the
+/// `kind` when it binds a volume, and a later reservation keeps it.
+pub fn is_held(live: &LiveObject) -> bool {
+    live.as_volume().claim_ref().is_some_and(|claim| claim.get("kind").is_none())
+        && touches(live.owned_by(FIELD_MANAGER), ".spec.claimRef")
+}
+
 /// Returns a copy of a volume's manifest that any PVC can bind.
 pub fn unbound(manifest: &Value) -> Value {
     let mut manifest = manifest.clone();

@@ -3,6 +3,8 @@
 use tsinfra_model::k8s::object::{ANNOTATION_MEMBER, Kind, ObjectKey};
 use tsinfra_model::observed::{LiveObject, Observed};
 
+use crate::desired::storage;
+
 /// Where the data of a volume, or of a whole member, is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum VolumeData {
@@ -84,7 +86,7 @@ fn has_released_volume(observed: &Observed, claim: &ObjectKey) -> bool {
     let uid_with_data = tracked.and_then(|item| item.uid_with_data());
 
     observed.objects.volumes_for(claim).any(|(_, volume)| match volume.as_volume().claim_uid() {
-        None => true,
+        None => !storage::is_held(volume),
         Some(uid) => Some(uid) == uid_with_data && !volume.is_terminating(),
     })
 }

@@ -32,6 +32,8 @@ pub struct PlanDraft {
     pub impacts: Vec<RegionImpact>,
     /// The objects whose only change is a renewal of certificates.
     pub renewals: BTreeSet<ObjectKey>,
+    /// The new volumes that only one PVC may bind, with that PVC.
+    pub held_volumes: BTreeMap<ObjectKey, ObjectKey>,
     /// The repair that new steps belong to. See [`Self::as_repair`].
     repair: Option<Repair>,
     /// The name of the failed member that the plan replaces, if any.
@@ -121,6 +123,7 @@ impl PlanDraft {
             basis: input.basis.clone(),
             called: Invocation::default(),
             remedies: self.findings.remedies(),
+            offered_disks: self.findings.offered_disks.clone(),
             drift: self.findings.drift,
             state_updates: self.state_updates,
             replaces: self.replaces,

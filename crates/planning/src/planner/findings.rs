@@ -47,6 +47,8 @@ pub struct Findings {
     /// The fixes that refusals suggest for failed members, by pod name. The last refusal about a
     /// member wins.
     refused_remedies: BTreeMap<String, Remedy>,
+    /// See [`tsinfra_model::plan::Plan::offered_disks`].
+    pub offered_disks: Vec<String>,
     /// The `--consent` addresses that apply to something in the plan.
     pub used_consents: BTreeSet<String>,
     /// Fields that another field manager owns.
@@ -249,6 +251,7 @@ impl Findings {
             self.noted_remedies.entry(member).or_insert(remedy);
         }
         self.refused_remedies.extend(later.refused_remedies);
+        self.offered_disks.extend(later.offered_disks);
         self.used_consents.extend(later.used_consents);
         self.conflicts.extend(later.conflicts);
         self.drift.extend(later.drift);

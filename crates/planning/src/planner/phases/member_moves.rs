@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use tsinfra_model::k8s::object::ObjectKey;
+use tsinfra_model::plan::effect::Effect;
 use tsinfra_model::plan::step::{Action, MemberFilter, Step, StepId, StepName, Until};
 use tsinfra_model::wording::summarize_names;
 
@@ -11,12 +12,12 @@ use super::clear_stall;
 use crate::desired::directory_copy::COPY_PORT;
 use crate::model::cluster::ClusterModel;
 use crate::model::member::{MemberModel, MemberWorkload};
-use crate::model::pool::PoolModel;
-use crate::planner::draft::PlanDraft;
+use crate::model::roster::{KeyedObject, RosterFilter, RosterPool};
+use crate::planner::draft::{PlanDraft, delete_id};
 use crate::planner::facts::objects::scope::PlanScope;
-use crate::planner::facts::storage::displaced::{self, Leftover, LocalMember};
+use crate::planner::facts::storage::displaced::{self, Leftover, LocalMember, is_running};
 use crate::planner::facts::storage::member_moves::{
-    self, MemberMove, MoveMethod, copy_consent, is_postponed, is_running, same_disk_consent,
+    self, MemberMove, MoveMethod, copy_consent, is_postponed, same_disk_consent,
 };
 use crate::planner::input::PlanInput;
 use crate::planner::rules::databases::stuck_replicas;
@@ -30,6 +31,7 @@ use crate::planner::rules::storage::member_moves::{
 use crate::planner::state;
 use crate::planner::steps::storage::helper_job;
 use crate::planner::steps::storage::move_member::{self, MemberTransfer};
+use crate::planner::steps::teardown::remove::deletion;
 use crate::planner::steps::waits;
 use crate::planner::timeouts::JOIN_TIMEOUT_SECONDS;
 
@@ -37,6 +39,7 @@ use crate::planner::timeouts::JOIN_TIMEOUT_SECONDS;
 pub(super) struct PendingMoves<'a> {
     leftovers: Vec<LocalMember<'a>>,
     moves: Vec<MemberMove<'a>>,
+    needlessly_held: Vec<KeyedObject<'a>>,
     /// The UIDs of the Jobs that exist, so that no new Job has the name of an old one.
     hash_salt: String,
 }
@@ -47,6 +50,7 @@ impl<'a> PendingMoves<'a> {
             scope.selection.selects(&local.pool.stateful_set, &scope.owners)
         };
         let members = displaced::members(input);
+        let needlessly_held = displaced::needlessly_held(input, &members);
 
         let mut leftovers = members.clone();
         leftovers.retain(|local| !local.leftovers.is_empty() && is_selected(local));
@@ -55,7 +59,12 @@ impl<'a> PendingMoves<'a> {
 
         let jobs =
             input.observed.jobs().filter(|(key, live)| helper_job::is_owned_job(input, key, live));
-        Self { leftovers, moves, hash_salt: jobs.map(|(_, live)| live.uid()).collect() }
+        Self {
+            leftovers,
+            moves,
+            needlessly_held,
+            hash_salt: jobs.map(|(_, live)| live.uid()).collect(),
+        }
     }
 
     fn of(&self, cluster: &ClusterModel<'_>) -> impl Iterator<Item = &MemberMove<'a>> {
@@ -98,7 +107,7 @@ impl<'a> PendingMoves<'a> {
         }
         let transfers = self.transfers(cluster, false);
         if transfers.is_empty() {
-            return !undecided.is_empty();
+            return !undecided.is_empty() || self.release_held(input, plan, cluster);
         }
         check(input, plan, &transfers);
 
@@ -142,6 +151,28 @@ impl<'a> PendingMoves<'a> {
         }
         clear_stall(input, plan, cluster);
         true
+    }
+
+    /// Deletes the volumes that are held for a member that no longer needs them. The next plan
+    /// creates them for any member. Returns false if there are none.
+    fn release_held(
+        &self,
+        input: &PlanInput<'_>,
+        plan: &mut PlanDraft,
+        cluster: &ClusterModel<'_>,
+    ) -> bool {
+        let mut has_steps = false;
+
+        for (key, live) in &self.needlessly_held {
+            let set = live.claim_ref().and_then(|claim| input.stack.names.set_of_claim(&claim));
+            if set.is_some_and(|set| cluster.roster.pool(&set).is_some()) {
+                let because = "the member for which it was reserved no longer needs it";
+                let step = deletion(plan, key, live, Effect::HARMLESS, because, BTreeSet::new());
+                plan.add_step(delete_id(key), step);
+                has_steps = true;
+            }
+        }
+        has_steps
     }
 
     /// Ends the earlier moves of a cluster. Returns false if there are none.
@@ -188,6 +219,9 @@ fn check<'a>(input: &PlanInput<'a>, plan: &mut PlanDraft, transfers: &[MemberTra
     let mut placements = Placements::default();
     let mut tiers = BTreeSet::new();
 
+    for stopped in transfers.iter().filter(|one| !is_running(one.local.member)) {
+        placements.add(stopped.local, stopped.to);
+    }
     for MemberTransfer { local, to, method, .. } in transfers {
         plan.findings.merge(placements.check(input, local, to));
         tiers.extend(local.displaced.iter().map(|claim| claim.tier.name.as_str()));
@@ -254,9 +288,10 @@ fn wait_for_starts(
         && cluster.topology.is_none()
         && cluster.members().any(|member| member.has_ready_pod());
     if may_hang {
-        let has_moved =
-            |pool: &&PoolModel<'_>| pool.members.iter().any(|member| keys.contains(&member.key));
-        for pool in cluster.pools.iter().filter(has_moved) {
+        let has_moved = |pool: &&RosterPool<'_>| {
+            pool.all_members(RosterFilter::All).any(|member| keys.contains(&member.key))
+        };
+        for pool in cluster.roster.managed_pools().filter(has_moved) {
             let title = format!("wait for the pods of `{}` to be ready", pool.stateful_set.name);
             let replicas = u32::try_from(pool.live_replicas()).unwrap_or(0);
             wait(

@@ -7,7 +7,6 @@ use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::selection::Selection;
 
 use crate::planner::draft::PlanDraft;
-use crate::planner::facts::storage::member_moves;
 use crate::planner::findings::Changes;
 use crate::planner::input::PlanInput;
 use crate::planner::phases::{apply, maintenance};
@@ -15,6 +14,7 @@ use crate::planner::rules::databases::{certificates, database_identity};
 use crate::planner::rules::membership::shape;
 use crate::planner::rules::objects::{changes, drift};
 use crate::planner::rules::storage::interrupted_destroy;
+use crate::planner::rules::storage::member_moves;
 use crate::planner::steps::backup::{commands, wipe_scratch};
 use crate::planner::steps::databases::repair_replicas;
 use crate::planner::steps::ownership::{adopt, forget};
@@ -32,7 +32,7 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection)
         Operation::Apply
         | Operation::Restart { .. }
         | Operation::Replace { .. }
-        | Operation::Drill { .. } => converge(input, plan),
+        | Operation::Drill { .. } => converge(input, plan, selection),
         Operation::Destroy => destroy(input, plan, selection),
         Operation::EndDrill { .. } => end_drill(input, plan, selection),
         Operation::Refresh => refresh(input, plan),
@@ -50,11 +50,11 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection)
     }
 }
 
-fn converge(input: &PlanInput<'_>, plan: &mut PlanDraft) {
+fn converge(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection) {
     let (mut changes, found) = rules::before_steps(input);
-    for volume in member_moves::postponed_destinations(input) {
-        changes.remove(volume);
-    }
+    let destinations = member_moves::guard_destinations(input, selection);
+    changes.retain(|key, _| !destinations.postponed.contains(&key));
+    plan.held_volumes = destinations.held;
     plan.renewals = repairs::renewals(input, &changes);
     plan.changes.extend(changes);
     plan.findings.merge(found);

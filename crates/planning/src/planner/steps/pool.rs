@@ -13,6 +13,7 @@ use tsinfra_model::plan::{Change, ChangeOperation};
 use super::stateful_set::Completion;
 use crate::desired::members::password;
 use crate::desired::services;
+use crate::desired::storage;
 use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
 use crate::model::roster::RosterPool;
@@ -196,6 +197,10 @@ fn add_change_step(
     );
     let first = orphaned.first().map(|(_, pod)| &*pod.value);
     let manifest = recreate_set::with_restart_annotation(first, object.manifest.clone());
+    let manifest = match plan.held_volumes.get(key) {
+        Some(claim) => storage::held_for(&manifest, claim),
+        None => manifest,
+    };
     let because = change.reason.clone();
     let repair = match change.operation {
         ChangeOperation::Create => repairs::of_creation(input, plan, key),

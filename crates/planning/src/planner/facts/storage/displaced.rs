@@ -4,9 +4,11 @@
 //! Before a move deletes a member's volume, it creates a released volume for the old directory. That
 //! record shows where the data is, and later keeps other members off the outdated files.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use db_engine::cluster::VolumeContent;
+use serde_json::Value;
+use tsinfra_model::diagnosis::node::NodeCondition;
 use tsinfra_model::k8s::object::{
     ANNOTATION_MOVED_TO, Kind, LABEL_FORCE_REMOVED, LABEL_MOVING, LABEL_TIER, ObjectKey,
 };
@@ -14,12 +16,15 @@ use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::actions::expansion::bytes;
 use tsinfra_model::plan::actions::job::NodeDirectory;
 use tsinfra_model::stack::Tier;
+use tsinfra_model::stack::addresses::ResourceAddress;
 
+use super::free_volumes;
+use crate::desired::storage::{self, hostname};
 use crate::desired::{preparation, volume_names};
 use crate::model::cluster::ClusterModel;
-use crate::model::member::MemberModel;
+use crate::model::member::{MemberIntent, MemberModel, MemberWorkload};
 use crate::model::pool::PoolModel;
-use crate::model::roster::KeyedObject;
+use crate::model::roster::{KeyedObject, RosterFilter, RosterPool};
 use crate::model::volume::VolumeModel;
 use crate::planner::facts::objects::ownership;
 use crate::planner::input::PlanInput;
@@ -123,19 +128,77 @@ pub enum Leftover {
     CanceledWithoutVolume,
 }
 
-/// A declared member with at least one PVC on a local tier.
+/// A member with at least one PVC on a local tier.
 #[derive(Clone)]
 pub struct LocalMember<'a> {
     pub cluster: &'a ClusterModel<'a>,
-    pub pool: &'a PoolModel<'a>,
+    pub pool: &'a RosterPool<'a>,
+    /// The pool's resource address.
+    pub address: ResourceAddress,
     pub member: &'a MemberModel<'a>,
     /// The PVCs whose directories the stack no longer declares.
     pub displaced: Vec<LocalClaim<'a>>,
-    pub staying: Vec<LocalClaim<'a>>,
     pub leftovers: Vec<(LocalClaim<'a>, Leftover)>,
 }
 
-impl LocalMember<'_> {
+impl<'a> LocalMember<'a> {
+    fn new(
+        input: &PlanInput<'a>,
+        cluster: &'a ClusterModel<'a>,
+        pool: &'a RosterPool<'a>,
+        member: &'a MemberModel<'a>,
+        records: &Records<'a>,
+    ) -> Self {
+        let mut local = Self {
+            cluster,
+            pool,
+            address: input.stack.pool_address(cluster.name, &pool.name),
+            member,
+            displaced: Vec::new(),
+            leftovers: Vec::new(),
+        };
+
+        for storage in &member.storage {
+            let Some(claim) = LocalClaim::new(input, storage, records) else { continue };
+            if let Some(leftover) = claim.leftover(input) {
+                local.leftovers.push((claim, leftover));
+            } else if claim.is_displaced(input) {
+                local.displaced.push(claim);
+            }
+        }
+        local
+    }
+
+    /// Returns `None` if the stack no longer declares the member's pool.
+    pub fn declared_pool(&self) -> Option<&'a PoolModel<'a>> {
+        self.cluster.pools.iter().find(|pool| pool.stateful_set == self.pool.stateful_set)
+    }
+
+    /// Returns the StatefulSet that creates the member's next pod.
+    pub fn stateful_set(&self) -> &'a Value {
+        let declared = self.declared_pool().map_or(&Value::Null, |pool| pool.manifest);
+        let live = self.pool.live.filter(|_| self.member.workload == MemberWorkload::Managed);
+        live.map_or(declared, |live| &live.value)
+    }
+
+    /// True if the stack removes the member.
+    pub fn is_departing(&self) -> bool {
+        self.member.intent == MemberIntent::Surplus
+    }
+
+    /// True if a Job can read all directories that the member leaves.
+    pub fn is_readable(&self, input: &PlanInput<'_>) -> bool {
+        self.displaced.iter().all(|claim| {
+            let node = claim.directory().and_then(|old| node_with_hostname(input, &old.node));
+            node.is_some_and(|node| !NodeCondition::new(node).is_down())
+        })
+    }
+
+    /// True if the member cannot run until its PVCs have other volumes.
+    fn is_stranded(&self, input: &PlanInput<'_>) -> bool {
+        !is_running(self.member) && (self.is_moving() || !self.is_readable(input))
+    }
+
     pub fn is_moving(&self) -> bool {
         self.displaced.iter().any(LocalClaim::is_moving)
     }
@@ -157,6 +220,18 @@ type Records<'a> = BTreeMap<&'a str, KeyedObject<'a>>;
 /// Returns the members that have a displaced volume or a leftover record, in the order in which they
 /// move.
 pub fn members<'a>(input: &PlanInput<'a>) -> Vec<LocalMember<'a>> {
+    matching(input, |member| !input.is_declared_lost(&member.key))
+}
+
+/// Returns the members that would be among [`members`], had the user not declared them lost.
+pub fn lost_members<'a>(input: &PlanInput<'a>) -> Vec<LocalMember<'a>> {
+    matching(input, |member| input.is_declared_lost(&member.key))
+}
+
+fn matching<'a>(
+    input: &PlanInput<'a>,
+    is_selected: impl Fn(&MemberModel<'_>) -> bool,
+) -> Vec<LocalMember<'a>> {
     let mut records = Records::new();
     for (key, live) in input.observed.volumes() {
         if let Some(name) = volume_names::moving_volume(input.observed, live) {
@@ -166,27 +241,16 @@ pub fn members<'a>(input: &PlanInput<'a>) -> Vec<LocalMember<'a>> {
 
     let mut found = Vec::new();
     for cluster in &input.model.clusters {
-        for pool in &cluster.pools {
-            for member in pool.members.iter().filter(|member| keeps_its_data(input, member)) {
-                let claims = member.storage.iter();
-                let claims = claims.filter_map(|storage| LocalClaim::new(input, storage, &records));
+        for pool in cluster.roster.managed_pools() {
+            for member in pool.all_members(RosterFilter::All) {
+                if !is_selected(member) || !keeps_its_data(input, member) {
+                    continue;
+                }
 
-                let mut local = LocalMember {
-                    cluster,
-                    pool,
-                    member,
-                    displaced: Vec::new(),
-                    staying: Vec::new(),
-                    leftovers: Vec::new(),
-                };
-                for claim in claims {
-                    if let Some(leftover) = claim.leftover(input) {
-                        local.leftovers.push((claim, leftover));
-                    } else if claim.is_displaced(input) {
-                        local.displaced.push(claim);
-                    } else {
-                        local.staying.push(claim);
-                    }
+                // A drain takes the data off a departing member, so it moves only if it cannot run.
+                let mut local = LocalMember::new(input, cluster, pool, member, &records);
+                if local.is_departing() && !local.is_stranded(input) {
+                    local.displaced.clear();
                 }
                 if !local.displaced.is_empty() || !local.leftovers.is_empty() {
                     found.push(local);
@@ -197,6 +261,25 @@ pub fn members<'a>(input: &PlanInput<'a>) -> Vec<LocalMember<'a>> {
     found
 }
 
+/// Returns the volumes that are held for a PVC that has a declared volume again, or no longer exists.
+pub fn needlessly_held<'a>(
+    input: &PlanInput<'a>,
+    members: &[LocalMember<'a>],
+) -> Vec<KeyedObject<'a>> {
+    let displaced = members.iter().flat_map(|local| &local.displaced);
+    let displaced = BTreeSet::from_iter(displaced.map(|claim| claim.key));
+    let is_needed = |claim: ObjectKey| {
+        let mut members = input.model.clusters.iter().flat_map(ClusterModel::members);
+        let is_wanted = members.any(|member| member.storage.iter().any(|it| it.key == claim));
+        displaced.contains(&claim) || is_wanted && free_volumes::is_without_volume(input, &claim)
+    };
+
+    let held = input.observed.volumes().filter(|(key, live)| {
+        storage::is_held(live) && ownership::can_modify(input.stack, input.observed, key, live)
+    });
+    held.filter(|(_, live)| !live.claim_ref().is_some_and(is_needed)).collect()
+}
+
 /// False if the member has left its database, or is being replaced by an empty one.
 fn keeps_its_data(input: &PlanInput<'_>, member: &MemberModel<'_>) -> bool {
     let is_discarded = |(key, claim): &KeyedObject<'_>| {
@@ -204,7 +287,19 @@ fn keeps_its_data(input: &PlanInput<'_>, member: &MemberModel<'_>) -> bool {
             || claim.label(LABEL_FORCE_REMOVED).is_some()
             || !ownership::is_managed(input.stack, input.observed, key, claim)
     };
-    !member.has_left()
-        && !input.is_declared_lost(&member.key)
-        && !member.claims.iter().any(is_discarded)
+    let is_expected =
+        member.intent == MemberIntent::Wanted || member.workload == MemberWorkload::Managed;
+
+    is_expected && !member.has_left() && !member.claims.iter().any(is_discarded)
+}
+
+/// True if stopping the member takes it away from its database.
+pub fn is_running(member: &MemberModel<'_>) -> bool {
+    let is_node_up = member.node_condition().is_some_and(|node| !node.is_down());
+    is_node_up && (member.has_ready_pod() || member.is_booting())
+}
+
+pub fn node_with_hostname<'a>(input: &PlanInput<'a>, name: &str) -> Option<&'a LiveObject> {
+    let mut nodes = input.observed.objects.nodes_named(name);
+    nodes.find(|(key, node)| hostname(key, node) == name).map(|(_, node)| node)
 }

@@ -5,21 +5,21 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use db_engine::cluster::Role;
 use tsinfra_model::diagnosis::affinity::node_of_volume;
-use tsinfra_model::diagnosis::node::NodeCondition;
+use tsinfra_model::diagnosis::replica::stuck_followers;
 use tsinfra_model::k8s::object::{LABEL_ZONE, ObjectKey};
 use tsinfra_model::k8s::scheduling;
-use tsinfra_model::k8s::views::VolumeView;
+use tsinfra_model::k8s::views::{StatefulSetView, VolumeView};
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::actions::expansion::bytes;
 use tsinfra_model::plan::actions::job::NodeDirectory;
-use tsinfra_model::plan::operation::Operation;
 
-use super::displaced::{self, LocalClaim, LocalMember};
+use super::displaced::{self, LocalMember, is_running, node_with_hostname};
 use super::free_volumes;
-use crate::desired::storage::hostname;
-use crate::desired::{DesiredObject, preparation};
+use crate::desired::{DesiredObject, preparation, storage};
+use crate::model::cluster::ClusterModel;
 use crate::model::member::MemberModel;
 use crate::model::pool::PoolModel;
+use crate::model::roster::RosterFilter;
 use crate::planner::facts::membership::members::has_old_template;
 use crate::planner::facts::membership::stage::ClusterStage;
 use crate::planner::facts::objects::ownership;
@@ -45,9 +45,23 @@ pub struct Destination<'a> {
 }
 
 impl Destination<'_> {
-    /// True if the stack has gained these directories since the last apply.
+    /// True if an earlier apply has created these volumes for the member.
+    fn is_held(&self) -> bool {
+        self.directories.iter().all(|free| free.live.is_some_and(storage::is_held))
+    }
+
+    /// True if the stack has gained these directories for the member.
     fn is_new(&self) -> bool {
-        self.directories.iter().all(|free| free.live.is_none())
+        self.directories.iter().all(|free| free.live.is_none_or(storage::is_held))
+    }
+
+    /// Counts the directories that have the path of the PVC's old directory.
+    pub fn same_paths(&self, local: &LocalMember<'_>) -> usize {
+        let pairs = local.displaced.iter().zip(&self.directories);
+        let same = pairs.filter(|(claim, free)| {
+            claim.directory().is_some_and(|old| old.path == free.directory.path)
+        });
+        same.count()
     }
 }
 
@@ -69,6 +83,8 @@ pub struct MemberMove<'a> {
     pub local: LocalMember<'a>,
     /// `None` if no node has suitable free directories.
     pub route: Option<(Destination<'a>, MoveMethod)>,
+    /// True if members without a volume need the tier's free directories too.
+    pub is_contested: bool,
 }
 
 impl<'a> MemberMove<'a> {
@@ -84,36 +100,24 @@ pub fn is_postponed(input: &PlanInput<'_>, one: &MemberMove<'_>) -> bool {
     let is_unfinished = |pool: &PoolModel<'_>| {
         pool.pods().any(|(_, pod)| pool.live.is_none() || has_old_template(input, pool, pod, false))
     };
+    // The rules for a scale-in have the fix for a member that is down before its drain.
+    let is_omitted = |other: &MemberModel<'_>| {
+        other.entry.is_some() && (other.pod.is_none() || other.is_out_of_service())
+    };
 
     matches!(one.route, Some((_, MoveMethod::Copy)))
         && is_running(member)
         && !one.local.is_moving()
         && (ClusterStage::of(input, cluster) == ClusterStage::Restore
-            || cluster.pools.iter().any(is_unfinished))
+            || cluster.pools.iter().any(is_unfinished)
+            || cluster.roster.members(RosterFilter::Surplus).any(is_omitted)
+            || prepares_repair(input, cluster))
 }
 
-/// Returns the volumes that must not be created yet, because any member could bind them.
-pub fn postponed_destinations<'a>(input: &PlanInput<'a>) -> Vec<&'a ObjectKey> {
-    if *input.operation != Operation::Apply {
-        return Vec::new();
-    }
-
-    let moves = find(input, displaced::members(input));
-    let may_have_data = |one: &MemberMove<'_>| {
-        matches!(one.route, Some((_, MoveMethod::OfferSameDisk { .. })))
-            && input.declared_lost().is_empty()
-            && is_tier_growing(input, &one.local)
-    };
-    let waiting = moves.iter().filter(|one| is_postponed(input, one) || may_have_data(one));
-    let routes = waiting.flat_map(|one| &one.route);
-    let directories = routes.flat_map(|(to, _)| &to.directories);
-    directories.filter(|free| free.live.is_none()).map(|free| free.key).collect()
-}
-
-/// True if stopping the member takes it away from its database.
-pub fn is_running(member: &MemberModel<'_>) -> bool {
-    let is_node_up = member.node_condition().is_some_and(|node| !node.is_down());
-    is_node_up && (member.has_ready_pod() || member.is_booting())
+/// True if a stuck replica blocks every restart, and the stack adds members that a repair may need.
+fn prepares_repair(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> bool {
+    cluster.storage_pools().any(|pool| pool.live_size() < pool.replicas())
+        && !stuck_followers(input.observed, &cluster.database).is_empty()
 }
 
 pub const SAME_DISK: &str = "same-disk";
@@ -133,11 +137,6 @@ pub fn copy_consent(local: &LocalMember<'_>) -> String {
 pub fn confirmed_node<'a>(input: &PlanInput<'a>, local: &LocalMember<'_>) -> Option<&'a str> {
     let prefix = same_disk_consent(local, "");
     input.consents.iter().find_map(|consent| consent.strip_prefix(&prefix))
-}
-
-pub fn node_with_hostname<'a>(input: &PlanInput<'a>, name: &str) -> Option<&'a LiveObject> {
-    let mut nodes = input.observed.objects.nodes_named(name);
-    nodes.find(|(key, node)| hostname(key, node) == name).map(|(_, node)| node)
 }
 
 /// Returns the hostname of the node that has a member's volumes, or else its pod.
@@ -162,9 +161,25 @@ pub fn is_tier_growing(input: &PlanInput<'_>, local: &LocalMember<'_>) -> bool {
     local.displaced.iter().any(|claim| !free_volumes::needed(input, claim.tier).is_empty())
 }
 
+pub fn all<'a>(input: &PlanInput<'a>) -> Vec<MemberMove<'a>> {
+    find(input, displaced::members(input))
+}
+
+/// Returns the moves that the user has ruled out by declaring their members lost.
+pub fn of_lost_members<'a>(input: &PlanInput<'a>) -> Vec<MemberMove<'a>> {
+    if input.declared_lost().is_empty() {
+        return Vec::new();
+    }
+    find(input, displaced::lost_members(input))
+}
+
 pub fn find<'a>(input: &PlanInput<'a>, members: Vec<LocalMember<'a>>) -> Vec<MemberMove<'a>> {
     let displaced = members.into_iter().filter(|local| !local.displaced.is_empty());
-    let mut moves = Vec::from_iter(displaced.map(|local| MemberMove { local, route: None }));
+    let mut moves = Vec::from_iter(displaced.map(|local| MemberMove {
+        local,
+        route: None,
+        is_contested: false,
+    }));
     let mut supply = Supply::new(input, &moves);
 
     // A disk is where it is, so those members choose first.
@@ -178,22 +193,32 @@ pub fn find<'a>(input: &PlanInput<'a>, members: Vec<LocalMember<'a>>) -> Vec<Mem
 
     let mut others = Vec::from_iter(&mut moves);
     others.retain(|one| confirmed_node(input, &one.local).is_none());
-    others.sort_by_key(|one| !one.local.is_moving());
+    others.sort_by_key(|one| (!one.local.is_moving(), one.local.is_departing()));
     for one in others {
         let Some(destination) = supply.best(input, &one.local) else { continue };
+
+        // A scale-out keeps the volumes that the user has added for it, unless they may hold data.
+        let is_entitled = one.local.is_moving()
+            || destination.is_held()
+            || input.is_declared_lost(&one.local.member.key);
+        one.is_contested = !is_entitled && !supply.has_spare(&one.local);
+        if one.is_contested && !may_be_renamed(input, &one.local, &destination) {
+            continue;
+        }
+
         let method = method(input, &one.local, &destination);
         one.route = Some((supply.take(&one.local, destination), method));
     }
     moves
 }
 
-fn method(input: &PlanInput<'_>, local: &LocalMember<'_>, to: &Destination<'_>) -> MoveMethod {
-    let is_readable = |claim: &LocalClaim<'_>| {
-        let node = claim.directory().and_then(|old| node_with_hostname(input, &old.node));
-        node.is_some_and(|node| !NodeCondition::new(node).is_down())
-    };
+/// True if the stack has only changed the node of volumes whose old node is down or deleted.
+fn may_be_renamed(input: &PlanInput<'_>, local: &LocalMember<'_>, to: &Destination<'_>) -> bool {
+    to.is_new() && to.same_paths(local) == local.displaced.len() && !local.is_readable(input)
+}
 
-    if !local.displaced.iter().all(is_readable) {
+fn method(input: &PlanInput<'_>, local: &LocalMember<'_>, to: &Destination<'_>) -> MoveMethod {
+    if !local.is_readable(input) {
         MoveMethod::OfferSameDisk { is_new: to.is_new() }
     } else if to.is_new() || local.is_moving() || input.has_consent(copy_consent(local)) {
         MoveMethod::Copy
@@ -251,8 +276,12 @@ impl<'a> Supply<'a> {
         let mut directories = Vec::new();
         for claim in &local.displaced {
             let old_path = claim.directory().map(|old| old.path);
+            // The user knows better than an earlier plan whose disk is in a held directory.
+            let is_confirmed = confirmed_node(input, local).is_some();
             let fitting = free.iter().filter(|(tier, free)| {
+                let holder = free.live.and_then(LiveObject::claim_ref);
                 *tier == claim.tier.name
+                    && (is_confirmed || holder.is_none_or(|holder| holder == *claim.key))
                     && free.bytes >= claim.requested_bytes
                     && !chosen.contains(free.key)
             });
@@ -265,16 +294,14 @@ impl<'a> Supply<'a> {
         Some(Destination { node, hostname: hostname.to_owned(), directories })
     }
 
-    fn best(&self, input: &PlanInput<'a>, local: &LocalMember<'a>) -> Option<Destination<'a>> {
-        // A scale-out keeps the volumes that the user has added for it.
-        let has_spare = |claim: &LocalClaim<'_>| {
+    fn has_spare(&self, local: &LocalMember<'_>) -> bool {
+        local.displaced.iter().all(|claim| {
             let wanted = local.displaced.iter().filter(|other| other.tier.name == claim.tier.name);
             self.spare.get(claim.tier.name.as_str()).is_some_and(|spare| *spare >= wanted.count())
-        };
-        if !local.is_moving() && !local.displaced.iter().all(has_spare) {
-            return None;
-        }
+        })
+    }
 
+    fn best(&self, input: &PlanInput<'a>, local: &LocalMember<'a>) -> Option<Destination<'a>> {
         let old_node = local.old_node();
         let old_zone =
             old_node.as_ref().and_then(|name| node_with_hostname(input, name)?.label(LABEL_ZONE));
@@ -289,20 +316,21 @@ impl<'a> Supply<'a> {
 
         let candidates = self.by_node.keys().filter_map(|name| self.on_node(input, local, name));
         candidates.min_by_key(|to| {
-            let pairs = local.displaced.iter().zip(&to.directories);
-            let same_paths = pairs.filter(|(claim, free)| {
-                claim.directory().is_some_and(|old| old.path == free.directory.path)
-            });
             (
                 !reaches_other_volumes(local, to.node),
                 local.begun_destination() != Some(&to.hostname),
+                !to.is_held(),
                 !to.is_new(),
                 old_node.as_ref() != Some(&to.hostname),
                 successor != Some(&to.hostname),
-                !scheduling::accepts(local.pool.template(), &to.node.value),
+                self.successors.values().any(|taken| *taken == to.hostname),
+                !scheduling::accepts(
+                    StatefulSetView(local.stateful_set()).template(),
+                    &to.node.value,
+                ),
                 crowd.get(to.hostname.as_str()).copied(),
                 to.node.label(LABEL_ZONE) != old_zone,
-                Reverse(same_paths.count()),
+                Reverse(to.same_paths(local)),
             )
         })
     }
@@ -340,7 +368,7 @@ fn free_directory<'a>(
 ) -> Option<FreeDirectory<'a>> {
     let live = input.observed.objects.get(key);
     let is_unused = |live: &LiveObject| {
-        live.as_volume().claim_ref().is_none()
+        (live.as_volume().claim_ref().is_none() || storage::is_held(live))
             && ownership::can_modify(input.stack, input.observed, key, live)
     };
     if input.observed.objects.is_claimed(&key.name) || !live.is_none_or(is_unused) {

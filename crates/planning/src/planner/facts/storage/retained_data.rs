@@ -7,6 +7,7 @@ use tsinfra_model::k8s::object::{Kind, LABEL_TIER, ObjectKey};
 use tsinfra_model::names;
 use tsinfra_model::observed::LiveObject;
 
+use crate::desired::storage;
 use crate::model::cluster::ClusterModel;
 use crate::model::pool::PoolModel;
 use crate::model::roster::RosterPool;
@@ -106,7 +107,7 @@ pub fn previous_volume<'a>(input: &PlanInput<'a>, claim: &ObjectKey) -> Option<&
 /// True if an unbound volume's `claimRef` reserves it for a future PVC with the name of `claim`.
 pub fn has_reserved_volume(input: &PlanInput<'_>, claim: &ObjectKey) -> bool {
     let mut volumes = input.observed.objects.volumes_for(claim);
-    volumes.any(|(_, live)| live.as_volume().claim_uid().is_none())
+    volumes.any(|(_, live)| live.as_volume().claim_uid().is_none() && !storage::is_held(live))
 }
 
 /// Returns the members that have lost their data while their cluster was stopped, if the others are

@@ -103,7 +103,10 @@ fn capacity_refusal(
             && nodes.unschedulable.is_empty()
         {
             for storage in node_capacity::local_volumes(nodes.input, pool.declared) {
-                fixes.push(StackChange::AddVolumes(nodes.input.stack.tier_address(&storage.tier)));
+                let fix = StackChange::AddVolumes(nodes.input.stack.tier_address(&storage.tier));
+                if !fixes.contains(&fix) {
+                    fixes.push(fix);
+                }
             }
         }
         let help = match fixes.as_slice() {

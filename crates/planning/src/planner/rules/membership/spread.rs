@@ -198,7 +198,7 @@ fn too_few_nodes(layout: &SpreadLayout<'_>) -> Option<RefusalDraft> {
     ))
 }
 
-const MIGRATE: &str = "volumes cannot move. Migrate to a new pool in the same apply that sets \
+const MIGRATE: &str = "`spread` moves no volume. Migrate to a new pool in the same apply that sets \
                        `spread`, or remove `spread`";
 
 fn too_few_zones(input: &PlanInput<'_>, layout: &SpreadLayout<'_>) -> Option<RefusalDraft> {

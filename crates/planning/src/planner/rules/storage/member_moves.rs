@@ -8,23 +8,24 @@ use db_engine::placement::separation_loss::FailureDomain;
 use tsinfra_model::k8s::object::{LABEL_HOSTNAME, LABEL_ZONE, ObjectKey};
 use tsinfra_model::k8s::scheduling::NodeMismatch;
 use tsinfra_model::observed::LiveObject;
-use tsinfra_model::plan::fix::Fix;
+use tsinfra_model::plan::fix::{Fix, Subcommand};
 use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::rule::Rule;
+use tsinfra_model::plan::selection::Selection;
 use tsinfra_model::plan::{ChangeOperation, Plan};
 use tsinfra_model::stack::Spread;
 use tsinfra_model::wording::{bytes, summarize_names};
 
 use crate::desired::spread::layout::SpreadLayout;
 use crate::model::irrecoverable::MemberLoss;
-use crate::model::member::{MemberModel, MemberWorkload};
+use crate::model::member::{MemberIntent, MemberModel, MemberWorkload};
 use crate::model::roster::RosterFilter;
 use crate::planner::facts::membership::members::has_old_template;
-use crate::planner::facts::storage::displaced::{self, LocalMember};
+use crate::planner::facts::objects::parts;
+use crate::planner::facts::storage::displaced::{LocalMember, is_running, node_with_hostname};
 use crate::planner::facts::storage::member_moves::{
     self, Destination, MOVE, MemberMove, MoveMethod, SAME_DISK, confirmed_node, copy_consent,
-    current_node, is_postponed, is_running, node_with_hostname, reaches_other_volumes,
-    same_disk_consent,
+    current_node, is_postponed, reaches_other_volumes, same_disk_consent,
 };
 use crate::planner::findings::{Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
@@ -41,7 +42,7 @@ pub fn needs_decision(input: &PlanInput<'_>, one: &MemberMove<'_>) -> bool {
         return false;
     }
 
-    // The same edit and an apply can also prepare a replacement.
+    // The same edit and an apply can also prepare a replacement, or a scale-out before it.
     let may_replace = || {
         let LocalMember { cluster, member, .. } = one.local;
         let mut lost =
@@ -52,7 +53,7 @@ pub fn needs_decision(input: &PlanInput<'_>, one: &MemberMove<'_>) -> bool {
 
     match &one.route {
         Some((_, MoveMethod::OfferSameDisk { is_new })) => {
-            one.local.is_moving() || *is_new && !may_replace()
+            one.local.is_moving() || *is_new && (one.is_contested || !may_replace())
         }
         Some((_, MoveMethod::Copy | MoveMethod::SameDisk | MoveMethod::OfferCopy)) => false,
         None => {
@@ -60,6 +61,62 @@ pub fn needs_decision(input: &PlanInput<'_>, one: &MemberMove<'_>) -> bool {
             has_record || confirmed_node(input, &one.local).is_some()
         }
     }
+}
+
+/// The new volumes that no other member may bind.
+#[derive(Default)]
+pub struct GuardedDestinations<'a> {
+    /// The volumes that must not be created yet.
+    pub postponed: Vec<&'a ObjectKey>,
+    /// The volumes that are created for one PVC, with that PVC.
+    pub held: BTreeMap<ObjectKey, ObjectKey>,
+}
+
+pub fn guard_destinations<'a>(
+    input: &PlanInput<'a>,
+    selection: &Selection,
+) -> GuardedDestinations<'a> {
+    let is_apply = *input.operation == Operation::Apply;
+    let has_lost_member = !input.declared_lost().is_empty();
+    let mut guarded = GuardedDestinations::default();
+
+    for one in member_moves::all(input) {
+        let Some((to, method)) = &one.route else { continue };
+        let pairs = one.local.displaced.iter().zip(&to.directories);
+        let new = pairs.filter(|(_, free)| free.live.is_none());
+
+        let must_wait = match method {
+            // The user has decided to give the volume to the lost member.
+            MoveMethod::OfferSameDisk { .. } if one.is_contested && has_lost_member => continue,
+            // After a rename, the directory holds the member's data.
+            MoveMethod::OfferSameDisk { .. } => {
+                !is_apply
+                    || has_lost_member
+                    || is_excluded(input, selection, &one.local)
+                    || member_moves::is_tier_growing(input, &one.local)
+                    || needs_decision(input, &one)
+            }
+            MoveMethod::Copy if is_apply && is_postponed(input, &one) => true,
+            MoveMethod::Copy | MoveMethod::SameDisk | MoveMethod::OfferCopy => continue,
+        };
+        if must_wait {
+            guarded.postponed.extend(new.map(|(_, free)| free.key));
+        } else {
+            // The apply prepares a replacement, whose PVC has the same name.
+            guarded.held.extend(new.map(|(claim, free)| (free.key.clone(), claim.key.clone())));
+        }
+    }
+    guarded
+}
+
+fn is_excluded(input: &PlanInput<'_>, selection: &Selection, local: &LocalMember<'_>) -> bool {
+    if selection.excludes.is_empty() {
+        return false;
+    }
+
+    let others = Selection { excludes: selection.excludes.clone(), ..Selection::default() };
+    let owners = parts::parts(input.stack, input.desired, input.observed);
+    !others.selects(&local.pool.stateful_set, &owners)
 }
 
 /// Refuses a member for which [`needs_decision`] is true.
@@ -73,9 +130,9 @@ pub fn refuse_undecided(input: &PlanInput<'_>, one: &MemberMove<'_>) -> Findings
             "if the node was renamed, or if its disk is now in {}, confirm with --consent \
              {consent}, or name a different node there. tsinfra then checks the data before the \
              member starts. If the old node will recover, wait for it, and tsinfra copies the \
-             data. If the disk is lost, keep the old volume in the stack and run `tsinfra replace \
-             STACK {name}`",
-            to.hostname
+             data. If the disk is lost, {}",
+            to.hostname,
+            after_loss(local)
         );
         RefusalDraft::new(describe_unreachable(local), help).with_consents([consent])
     } else if let Some(node) = confirmed_node(input, local) {
@@ -94,8 +151,17 @@ pub fn refuse_undecided(input: &PlanInput<'_>, one: &MemberMove<'_>) -> Findings
             ),
         )
     };
-    found.refuse(&local.pool.address, Rule::Move, refusal);
+    found.refuse(&local.address, Rule::Move, refusal);
     found
+}
+
+/// Returns what to do if the member's disk is lost, as a clause.
+fn after_loss(local: &LocalMember<'_>) -> String {
+    let key = &local.member.key;
+    if local.is_departing() {
+        return format!("force-remove the member with --consent {key}");
+    }
+    format!("keep the old volume in the stack and run `tsinfra replace STACK {}`", key.name)
 }
 
 fn describe_unreachable(local: &LocalMember<'_>) -> String {
@@ -143,11 +209,12 @@ pub fn report(input: &PlanInput<'_>) -> Findings {
             }
         }
     }
+    found.merge(check_lost_members(input));
     if *input.operation != Operation::Apply {
         return found;
     }
 
-    for one in member_moves::find(input, displaced::members(input)) {
+    for one in member_moves::all(input) {
         let (local, name) = (&one.local, one.name());
         if needs_decision(input, &one) {
             continue;
@@ -167,12 +234,17 @@ pub fn report(input: &PlanInput<'_>) -> Findings {
                 new_directories(to),
                 copy_consent(local)
             ),
-            Some((to, MoveMethod::OfferSameDisk { .. })) => format!(
-                "{name} cannot start: {}. If its disk is now in {}, apply with --consent {}.",
-                describe_unreachable(local),
-                to.hostname,
-                same_disk_consent(local, &to.hostname)
-            ),
+            Some((to, MoveMethod::OfferSameDisk { is_new })) => {
+                let consent = same_disk_consent(local, &to.hostname);
+                found.offered_disks.extend(is_new.then(|| consent.clone()));
+                format!(
+                    "{name} cannot start: {}. If its disk is now in {}, apply with --consent \
+                     {consent}.",
+                    describe_unreachable(local),
+                    to.hostname,
+                )
+            }
+            None if local.is_departing() => continue,
             None if let Some(volume) = outdated_volume(input, local) => format!(
                 "{stays} To move the member back, delete {volume} and wipe its directory, which \
                  holds outdated files."
@@ -183,6 +255,37 @@ pub fn report(input: &PlanInput<'_>) -> Findings {
             Some((_, MoveMethod::Copy | MoveMethod::SameDisk)) | None => continue,
         };
         found.note_for([&local.pool.stateful_set], text);
+    }
+    found
+}
+
+/// Warns before a member is force-removed although the stack may name the new node of its disk. Without
+/// `prepare`, nothing keeps an empty member off that directory. Refuses to remove a member that is
+/// down only because its move was interrupted.
+fn check_lost_members(input: &PlanInput<'_>) -> Findings {
+    let mut found = Findings::default();
+
+    for one in member_moves::of_lost_members(input) {
+        if one.local.is_moving() && one.local.is_readable(input) {
+            let reason = format!("{} has its data, but its move is unfinished", one.name());
+            let fix = Subcommand::Apply;
+            let help = format!("run `{fix}` to finish the move");
+            found.block_with_fixes(&one.local.address, Rule::Move, reason, help, [fix]);
+        }
+
+        let Some((to, MoveMethod::OfferSameDisk { is_new })) = &one.route else { continue };
+        if !is_new && to.same_paths(&one.local) == 0 {
+            continue;
+        }
+
+        found.warn(format!(
+            "Continue only if the disk of {} is lost. If its node was renamed, its data is now in \
+             {}, where no empty member may start. To keep that data, run `tsinfra apply STACK \
+             --consent {}` instead.",
+            one.name(),
+            new_directories(to),
+            same_disk_consent(&one.local, &to.hostname)
+        ));
     }
     found
 }
@@ -200,12 +303,11 @@ fn outdated_volume<'a>(input: &PlanInput<'a>, local: &LocalMember<'a>) -> Option
     })
 }
 
-/// Refuses to eject before a move. `adopt` takes back only declared volumes, so the member could
-/// never move afterwards.
+/// Refuses to eject before a move, because the ejected objects would differ from the stack.
 pub fn refuse_eject(input: &PlanInput<'_>) -> Findings {
     let mut found = Findings::default();
 
-    for one in member_moves::find(input, displaced::members(input)) {
+    for one in member_moves::all(input) {
         let is_due = matches!(
             one.route,
             Some((_, MoveMethod::Copy | MoveMethod::OfferSameDisk { is_new: true }))
@@ -213,7 +315,7 @@ pub fn refuse_eject(input: &PlanInput<'_>) -> Findings {
         if is_due || one.local.is_moving() || needs_decision(input, &one) {
             let reason = format!("{} has yet to move to its new volume", one.name());
             let help = format!("run `tsinfra apply STACK` first, or {REVERT}");
-            found.block(&one.local.pool.address, Rule::Unapplied, reason, help);
+            found.block(&one.local.address, Rule::Unapplied, reason, help);
         }
     }
     found
@@ -226,7 +328,7 @@ pub fn refuse_taken_destinations(input: &PlanInput<'_>, plan: &Plan) -> Findings
         return found;
     }
 
-    for one in member_moves::find(input, displaced::members(input)) {
+    for one in member_moves::all(input) {
         let Some((to, method)) = &one.route else { continue };
         if !matches!(method, MoveMethod::Copy | MoveMethod::SameDisk)
             && !needs_decision(input, &one)
@@ -242,7 +344,7 @@ pub fn refuse_taken_destinations(input: &PlanInput<'_>, plan: &Plan) -> Findings
                     free.directory,
                     one.name()
                 );
-                let help = format!("apply with --target {} first", one.local.pool.address);
+                let help = format!("apply with --target {} first", one.local.address);
                 found.block(free.key, Rule::Move, reason, help);
             }
         }
@@ -261,6 +363,11 @@ impl<'a> Placements<'a> {
         self.0.get(&member.key).copied().or_else(current)
     }
 
+    /// Records a move before its check, because other members move at the same time.
+    pub fn add(&mut self, local: &LocalMember<'a>, to: &Destination<'a>) {
+        self.0.insert(&local.member.key, to.node);
+    }
+
     /// Checks that Kubernetes will schedule a member at its destination.
     pub fn check(
         &mut self,
@@ -274,7 +381,7 @@ impl<'a> Placements<'a> {
             let name = &local.member.key.name;
             let reason =
                 format!("{name} would stay Pending on {}, because {}", to.hostname, refusal.reason);
-            found.refuse(&local.pool.address, Rule::Move, RefusalDraft { reason, ..refusal });
+            found.refuse(&local.address, Rule::Move, RefusalDraft { reason, ..refusal });
         }
         for (domain, label) in
             [(FailureDomain::Host, LABEL_HOSTNAME), (FailureDomain::Zone, LABEL_ZONE)]
@@ -284,7 +391,7 @@ impl<'a> Placements<'a> {
             }
         }
 
-        self.0.insert(&local.member.key, to.node);
+        self.add(local, to);
         found
     }
 
@@ -305,12 +412,14 @@ impl<'a> Placements<'a> {
             ));
         }
 
-        // The new pod gets the template that the StatefulSet has now.
-        let set = pool.live.map_or(pool.manifest, |live| &live.value);
+        let set = local.stateful_set();
         let mut layout = SpreadLayout::new(input.observed, cluster.name, &pool.stateful_set, set);
-        for (index, other) in pool.members.iter().enumerate() {
+        for (index, other) in pool.all_members(RosterFilter::All).enumerate() {
+            // A member that no StatefulSet runs starts together with the other such members.
+            let starts_later =
+                other.intent == MemberIntent::Wanted && member.workload != MemberWorkload::Managed;
             let is_scheduled = other.key != member.key
-                && (other.node.is_some() || self.0.contains_key(&other.key));
+                && (other.node.is_some() || starts_later || self.0.contains_key(&other.key));
             layout.place(index, if is_scheduled { self.node_of(input, other) } else { None });
         }
 
@@ -406,7 +515,7 @@ pub fn check_unmarked_volumes(local: &LocalMember<'_>, to: &Destination<'_>) -> 
             );
             let help =
                 format!("mount that disk at its old path, {}, and declare it there", old.path);
-            found.block(&local.pool.address, Rule::Move, reason, help);
+            found.block(&local.address, Rule::Move, reason, help);
         }
     }
     found
@@ -416,17 +525,14 @@ pub fn check_unmarked_volumes(local: &LocalMember<'_>, to: &Destination<'_>) -> 
 /// directory could only hold an outdated copy.
 pub fn check_same_disk(local: &LocalMember<'_>, to: &Destination<'_>) -> Findings {
     let member = local.member;
-    let mut pairs = local.displaced.iter().zip(&to.directories);
-    let is_same_place = member.node == to.node.metadata().name()
-        && pairs.all(|(claim, free)| {
-            claim.directory().is_some_and(|old| old.path == free.directory.path)
-        });
+    let is_same_place =
+        member.node == to.node.metadata().name() && to.same_paths(local) == local.displaced.len();
     if !is_running(member) || is_same_place {
         return Findings::default();
     }
 
     Findings::blocked(
-        &local.pool.address,
+        &local.address,
         Rule::Move,
         format!(
             "possible data loss: {} runs in {}, so {} cannot hold its current data",
@@ -448,7 +554,7 @@ pub fn check_restart(input: &PlanInput<'_>, local: &LocalMember<'_>) -> Findings
     let name = &member.key.name;
     let mut found = Findings::default();
 
-    let pools = cluster.quorum_peers(pool).flat_map(|peer| &peer.members);
+    let pools = cluster.quorum_peers(pool).flat_map(|peer| peer.all_members(RosterFilter::All));
     let existing = pools.filter(|peer| peer.entry.is_some() || peer.pod.is_some());
     let leaving =
         cluster.roster.retired_pools().flat_map(|old| old.all_members(RosterFilter::Listed));
@@ -474,7 +580,7 @@ pub fn check_restart(input: &PlanInput<'_>, local: &LocalMember<'_>) -> Findings
         let reason =
             format!("{name} cannot move, because an earlier change to its pool is unfinished");
         let help = format!("{REVERT}, apply, and then change the volumes again");
-        found.block(&pool.address, Rule::Move, reason, help);
+        found.block(&local.address, Rule::Move, reason, help);
     }
     found
 }

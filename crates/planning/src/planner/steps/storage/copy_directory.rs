@@ -158,7 +158,7 @@ fn expected_content(
     }
 
     let mut settings = cluster.declared.settings.clone();
-    settings.extend(pool.declared.settings.clone());
+    settings.extend(local.declared_pool().into_iter().flat_map(|it| it.declared.settings.clone()));
     let marks = cluster.engine.data_marks(&DataOwner {
         role: pool.role,
         address: &member.address,
@@ -167,7 +167,11 @@ fn expected_content(
         settings: &settings,
     });
 
-    let workload = members::workload(input.stack, cluster.declared, pool.declared);
+    // A pool that the stack no longer declares has the same directories as its peers.
+    let example = local.declared_pool().or_else(|| cluster.quorum_peers(pool).next());
+    let Some(example) = example else { return ExpectedContent::Files };
+
+    let workload = members::workload(input.stack, cluster.declared, example.declared);
     let names = input.stack.names.for_pool(&input.stack.name, cluster.name, &pool.name);
     let directory = workload.persistent_dirs.first().map(|dir| names.sub_path(dir));
     ExpectedContent::Marked { directory: directory.unwrap_or_default().to_owned(), marks }

@@ -22,10 +22,8 @@ use crate::desired::{storage, volume_names};
 use crate::planner::draft::{PlanDraft, create_id, delete_id};
 use crate::planner::facts::databases::{effects, sizes};
 use crate::planner::facts::objects::nodes::{PodNodeState, node_state};
-use crate::planner::facts::storage::displaced::{Leftover, LocalClaim, LocalMember};
-use crate::planner::facts::storage::member_moves::{
-    Destination, FreeDirectory, MoveMethod, is_running,
-};
+use crate::planner::facts::storage::displaced::{Leftover, LocalClaim, LocalMember, is_running};
+use crate::planner::facts::storage::member_moves::{Destination, FreeDirectory, MoveMethod};
 use crate::planner::input::PlanInput;
 use crate::planner::steps::restart::handover::{self, RunningMember};
 use crate::planner::steps::restart::rolling_restart::restart_step;
@@ -171,12 +169,12 @@ impl<'a> MemberTransfer<'a> {
     }
 
     fn running(&self) -> Option<RunningMember<'a>> {
-        let LocalMember { pool, member, .. } = *self.local;
+        let member = self.local.member;
         if !is_running(member) {
             return None;
         }
         Some(RunningMember {
-            pool,
+            pool: self.local.declared_pool()?,
             key: &member.key,
             pod: member.pod?,
             address: &member.address,
@@ -209,7 +207,7 @@ impl<'a> MemberTransfer<'a> {
         }
 
         // The volumes stay until the member may stop, so that a refusal leaves the member as it was.
-        let effect = effects::of_restart(cluster, pool, &member.address);
+        let effect = effects::of_restart(cluster, running.pool, &member.address);
         let mut step = restart_step(&running, effect, BECAUSE, BTreeSet::new());
         step.after = self.unbind_all(plan, &step.expects, after);
         step.title = format!(

@@ -1,0 +1,51 @@
+//! The node of TDengine's mnode leader is lost for good, and the next leader hangs.
+
+use tsinfra::plan::fix::{Fix, KubectlCall, Subcommand};
+use tsinfra::plan::invocation::Invocation;
+use tsinfra::reconcile::checkup::Checkup;
+
+use super::member_moves::{loaded, three_machines};
+use super::*;
+
+#[test]
+fn advice_leads_to_a_database_that_can_replace_the_member() {
+    let text = three_machines("tdengine");
+    let (world, before) = (loaded(&text), stack(&text));
+    world.modify_cluster(|it| it.delete(&ObjectKey::cluster_scoped(Kind::Node, "worker-1")));
+    rest(&world, 600);
+
+    let request = before.request(PlanPurpose::Apply);
+    let checkup = block_on(Checkup::run(&world, &request, &Invocation::default())).unwrap();
+    let fixes = checkup.next.unwrap().fixes;
+    let refusals = plan(&world, &Task::replace(&world, &before, "history-data-0")).refusals;
+    assert_eq!(refusals[0].fixes, fixes[..fixes.len() - 1]);
+
+    let spare =
+        "volumes = [\n{ node = \"worker-4\", path = \"/mnt/history/data\", capacity = \"200Gi\" },";
+    let wanted = stack(&text.replace("volumes = [", spare));
+    for fix in fixes {
+        match fix {
+            Fix::Command(Subcommand::ApplyTarget(address)) => {
+                let targets = vec![address.parse().unwrap()];
+                let selection =
+                    tsinfra::plan::selection::Selection { targets, ..Default::default() };
+                let request = wanted.request(PlanPurpose::Apply);
+                let partial =
+                    block_on(survey::plan_selection(&world, &request, &selection)).unwrap();
+                assert!(run(&world, &partial).is_complete(&partial));
+            }
+            Fix::Kubectl(KubectlCall::Delete(key)) => {
+                world.modify_cluster(|cluster| cluster.delete(&key));
+                rest(&world, 30);
+            }
+            _ => {}
+        }
+    }
+    rest(&world, 600);
+
+    let restart = plan(&world, &wanted);
+    assert!(!restart.recovering.is_empty() && run(&world, &restart).is_complete(&restart));
+
+    let refusals = plan(&world, &Task::replace(&world, &wanted, "history-data-0")).refusals;
+    assert!(refusals.iter().all(|it| !it.reason.contains("does not respond")), "{refusals:?}");
+}
