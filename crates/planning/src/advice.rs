@@ -240,7 +240,7 @@ fn diagnosis(survey: &StackSurvey, invocation: &Invocation, problem: &HealthProb
     {
         let why = format!(
             "{why}. The database's leader may hang until that pod runs. {RENAME_HINT}If the disk is \
-             lost, start the pod on an empty volume: {}. Then check again:",
+             lost, start the pod on an empty volume, which retains the old one: {}. Then check again:",
             fix::clauses(&fixes, &target, &survey.stack.namespace).join(", then ")
         );
         fixes.push(Subcommand::Status.into());

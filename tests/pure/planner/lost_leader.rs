@@ -8,7 +8,18 @@ use super::member_moves::{loaded, three_machines};
 use super::*;
 
 #[test]
-fn advice_leads_to_a_database_that_can_replace_the_member() {
+fn advice_works_with_an_added_volume() {
+    let spare = "{ node = 'worker-4', path = '/mnt/history/data', capacity = '200Gi' },";
+    follow_advice(|text| text.replace("volumes = [", &format!("volumes = [\n{spare}")));
+}
+
+#[test]
+fn advice_works_with_a_swapped_volume() {
+    follow_advice(|text| text.replace("worker-1", "worker-4"));
+}
+
+/// The advice must lead to a database that can judge the member's replacement.
+fn follow_advice(edit: impl Fn(&str) -> String) {
     let text = three_machines("tdengine");
     let (world, before) = (loaded(&text), stack(&text));
     world.modify_cluster(|it| it.delete(&ObjectKey::cluster_scoped(Kind::Node, "worker-1")));
@@ -20,9 +31,7 @@ fn advice_leads_to_a_database_that_can_replace_the_member() {
     let refusals = plan(&world, &Task::replace(&world, &before, "history-data-0")).refusals;
     assert_eq!(refusals[0].fixes, fixes[..fixes.len() - 1]);
 
-    let spare =
-        "volumes = [\n{ node = \"worker-4\", path = \"/mnt/history/data\", capacity = \"200Gi\" },";
-    let wanted = stack(&text.replace("volumes = [", spare));
+    let wanted = stack(&edit(&text));
     for fix in fixes {
         match fix {
             Fix::Command(Subcommand::ApplyTarget(address)) => {

@@ -21,10 +21,12 @@ pub fn describe(input: &PlanInput<'_>, cluster: &ClusterModel<'_>, address: &str
     let retained = RetainedVolume::find(input.observed, cluster);
     let mut retained = retained.into_iter().filter(RetainedVolume::has_all_data);
     if let Some(retained) = retained.find(|retained| retained.pod.name == host(address)) {
-        return format!(
-            "The released {} still holds its data, so bind that volume again instead",
-            retained.volume
-        );
+        let step = if retained.can_be_mounted {
+            "so bind that volume again instead"
+        } else {
+            "but no Ready node can mount that volume"
+        };
+        return format!("The released {} still holds its data, {step}", retained.volume);
     }
     match backups(input.stack, input.observed, cluster.name).pop() {
         Some(backup) => format!(

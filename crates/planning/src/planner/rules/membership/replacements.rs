@@ -71,7 +71,10 @@ pub fn refusal(
         ReplacementError::SetTooSmall => about_set("has too few replicas to include this member"),
         ReplacementError::SetMissing => about_set("does not exist"),
         ReplacementError::Engine(mut unsupported) if unsupported.needs_member => {
-            if lost.claims(input).is_empty() && has_node_local_volumes(input, lost.pool) {
+            if lost.member.volumes().next().is_none()
+                && lost.claims(input).is_empty()
+                && has_node_local_volumes(input, lost.pool)
+            {
                 unsupported.help += &format!(
                     ". If this tier has no free volume, the failed member would take a new one \
                      first. In that case, add {}",

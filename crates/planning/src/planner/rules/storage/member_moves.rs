@@ -94,7 +94,9 @@ pub fn guard_destinations<'a>(
                     || has_lost_member
                     || is_excluded(input, selection, &one.local)
                     || member_moves::is_tier_growing(input, &one.local)
-                    || needs_decision(input, &one)
+                    || one.local.is_departing()
+                    || one.local.is_moving()
+                    || one.is_contested
             }
             MoveMethod::Copy if is_apply && is_postponed(input, &one) => true,
             MoveMethod::Copy | MoveMethod::SameDisk | MoveMethod::OfferCopy => continue,

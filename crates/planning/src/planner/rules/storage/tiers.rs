@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::plan::fix::StackChange;
 use tsinfra_model::plan::rule::Rule;
+use tsinfra_model::plan::selection::Selection;
 use tsinfra_model::stack::{Pool, Reclaim, Tier, TierKind};
 use tsinfra_model::wording::count;
 
@@ -15,6 +16,7 @@ use crate::planner::facts::storage::free_volumes;
 use crate::planner::facts::storage::free_volumes::tier_volumes::TierVolumes;
 use crate::planner::findings::{Changes, Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
+use crate::planner::rules::storage::member_moves;
 use crate::planner::rules::storage::released_volumes;
 
 /// Checks that each local tier has a volume without old data for every member.
@@ -43,6 +45,13 @@ fn check_free_volumes(input: &PlanInput<'_>, found: &mut Findings, tier: &Tier) 
             .iter()
             .filter_map(|claim| input.stack.names.set_of_claim(claim))
             .collect();
+
+        let guarded = member_moves::guard_destinations(input, &Selection::default());
+        let mut offered = free.clone();
+        offered.retain(|volume| !guarded.postponed.contains(volume));
+        if offered.len() >= supply.needed.len() {
+            free = offered;
+        }
         found.note_for(&sets, describe_bindings(&supply, input, tier, &free));
     }
 }

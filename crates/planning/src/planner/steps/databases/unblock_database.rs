@@ -14,6 +14,7 @@ use tsinfra_model::plan::step::{Action, Expect, Step, StepId, StepName, Until};
 use tsinfra_model::world::Preview;
 
 use crate::model::cluster::ClusterModel;
+use crate::model::member::MemberModel;
 use crate::model::pool::PoolModel;
 use crate::model::replication::unrepaired;
 use crate::model::roster::{KeyedObject, RosterFilter, RosterPool};
@@ -105,7 +106,9 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterModel
     let sets = cluster.sets();
     // A restarted leader would hang again on the names of the members that have no pods.
     let lacks_pool = cluster.pools.iter().any(|pool| match pool.live {
-        Some(_) => members::last_scaled_away(pool).is_some(),
+        Some(_) => {
+            members::last_scaled_away(pool).is_some() || pool.members.iter().any(awaits_volume)
+        }
         None => pool.item.is_some(),
     });
     if plan.steps.all().len() == planned
@@ -119,6 +122,11 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterModel
         restart_suspects(plan, cluster, pool);
     }
     plan.steps.all().len() > planned
+}
+
+/// True if a member's pod has no address, because its re-created PVC has no volume.
+fn awaits_volume(member: &MemberModel<'_>) -> bool {
+    member.has_lost_claim() && member.pod.is_some() && member.node.is_none()
 }
 
 /// Scales a manually scaled-down StatefulSet back up, and changes nothing else. A restarted member
