@@ -25,8 +25,10 @@ use crate::planner::rules::membership::rollout;
 use crate::planner::rules::objects::job_images;
 use crate::planner::rules::storage::directories;
 use crate::planner::rules::storage::member_moves::{
-    Placements, check_restart, check_same_disk, check_unmarked_volumes, needs_decision,
-    new_directories, old_directories, refuse_undecided,
+    needs_decision, new_directories, old_directories, refuse_undecided,
+};
+use crate::planner::rules::storage::move_checks::{
+    Placements, check_restart, check_same_disk, check_unmarked_volumes,
 };
 use crate::planner::state;
 use crate::planner::steps::storage::helper_job;

@@ -18,3 +18,4 @@ pub mod shared_mounts;
 pub mod unpinned;
 pub mod reclaim;
 pub mod member_moves;
+pub mod move_checks;

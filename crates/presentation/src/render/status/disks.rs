@@ -33,7 +33,8 @@ pub(super) fn cell(disks: &[Disk]) -> String {
     };
 
     let data = Vec::from_iter(disks.iter().filter(|disk| disk.content.is_data()));
-    let fullest = data.iter().rev().max_by_key(|disk| disk.usage.percent()).map(|it| it.content);
+    let fullest =
+        data.iter().rev().max_by_key(|disk| disk.usage.percent()).map(|disk| disk.content);
     let is_shown = |disk: &&Disk| {
         data.len() <= DATA_DISKS_MAX || !disk.content.is_data() || Some(disk.content) == fullest
     };

@@ -337,7 +337,9 @@ fn reconcile_claim(
     // So does a PVC for which a volume is reserved, even if no node can mount that volume.
     if named.name.is_empty()
         && let Some(reserved) = free.get_or_init(|| FreeVolumes::new(cluster)).reserved.get(key)
-        && cluster.get(reserved).is_some_and(|it| is_free_for(it, key) && satisfies(it, claim))
+        && cluster
+            .get(reserved)
+            .is_some_and(|volume| is_free_for(volume, key) && satisfies(volume, claim))
     {
         bind(cluster, key, reserved);
         return;

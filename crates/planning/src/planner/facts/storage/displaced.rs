@@ -176,9 +176,10 @@ impl<'a> LocalMember<'a> {
 
     /// Returns the StatefulSet that creates the member's next pod.
     pub fn stateful_set(&self) -> &'a Value {
-        let declared = self.declared_pool().map_or(&Value::Null, |pool| pool.manifest);
-        let live = self.pool.live.filter(|_| self.member.workload == MemberWorkload::Managed);
-        live.map_or(declared, |live| &live.value)
+        match self.pool.live {
+            Some(live) if self.member.workload == MemberWorkload::Managed => &live.value,
+            Some(_) | None => self.declared_pool().map_or(&Value::Null, |pool| pool.manifest),
+        }
     }
 
     /// True if the stack removes the member.
@@ -270,7 +271,8 @@ pub fn needlessly_held<'a>(
     let displaced = BTreeSet::from_iter(displaced.map(|claim| claim.key));
     let is_needed = |claim: ObjectKey| {
         let mut members = input.model.clusters.iter().flat_map(ClusterModel::members);
-        let is_wanted = members.any(|member| member.storage.iter().any(|it| it.key == claim));
+        let is_wanted =
+            members.any(|member| member.storage.iter().any(|volume| volume.key == claim));
         displaced.contains(&claim) || is_wanted && free_volumes::is_without_volume(input, &claim)
     };
 

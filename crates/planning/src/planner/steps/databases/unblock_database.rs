@@ -213,7 +213,8 @@ fn restart_suspects<'a>(
     );
     // The replicas of a member on an empty volume do not run again, so the database is never idle.
     let until = if cluster.members().any(|member| member.data == VolumeData::Replaced) {
-        let intact = cluster.members().filter(|it| it.has_intact_data() && it.may_respond());
+        let intact =
+            cluster.members().filter(|member| member.has_intact_data() && member.may_respond());
         let addresses = intact.map(|member| member.address.clone()).collect();
         Until::Joined { cluster: cluster.name.to_owned(), addresses, leaderless: None }
     } else {

@@ -158,7 +158,9 @@ fn expected_content(
     }
 
     let mut settings = cluster.declared.settings.clone();
-    settings.extend(local.declared_pool().into_iter().flat_map(|it| it.declared.settings.clone()));
+    if let Some(pool) = local.declared_pool() {
+        settings.extend(pool.declared.settings.clone());
+    }
     let marks = cluster.engine.data_marks(&DataOwner {
         role: pool.role,
         address: &member.address,
