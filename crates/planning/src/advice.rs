@@ -25,9 +25,9 @@ use tsinfra_model::diagnosis::affinity::node_of_volume;
 use tsinfra_model::diagnosis::pod::unbound_claim;
 use tsinfra_model::diagnosis::pod_state::is_out_of_memory;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
-use tsinfra_model::k8s::scheduling::zone_of_volume;
+use tsinfra_model::k8s::scheduling::{accepts, zone_of_volume};
 use tsinfra_model::lock::{LEASE_DURATION, REQUEST_TIMEOUT, StackLock};
-use tsinfra_model::observed::Observed;
+use tsinfra_model::observed::{LiveObject, Observed};
 use tsinfra_model::plan::fix::{self, Fix, KubectlCall, Subcommand};
 use tsinfra_model::plan::invocation::Invocation;
 use tsinfra_model::plan::redact::log_tail;
@@ -263,6 +263,11 @@ fn diagnosis(survey: &StackSurvey, invocation: &Invocation, problem: &HealthProb
                 Some(node) if is_on_lost_local_disk(member) => format!(
                     "{why}. The pod's volume is on {node}. {RENAME_HINT}Otherwise, recover that node."
                 ),
+                Some(node) if is_open(&survey.observed, node, pod) => format!(
+                    "{why}. The pod's volume is on {node}. If that node lacks CPU or memory, free \
+                     some, or lower the resources of {} and apply.",
+                    pool.address
+                ),
                 Some(node) => format!(
                     "{why}. The pod's volume is on {node}, so recover or uncordon that node."
                 ),
@@ -315,6 +320,12 @@ fn diagnosis(survey: &StackSurvey, invocation: &Invocation, problem: &HealthProb
             ),
         ),
     }
+}
+
+/// True if a node is Ready and not cordoned, and its labels and taints admit a pod.
+fn is_open(observed: &Observed, node: &str, pod: &LiveObject) -> bool {
+    let mut nodes = observed.objects.nodes_named(node);
+    nodes.any(|(_, node)| accepts(pod.as_pod(), &node.value))
 }
 
 /// Returns the risks that `status` reports although no command fixes them.

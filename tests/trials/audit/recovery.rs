@@ -72,11 +72,28 @@ impl Engineer<'_> {
             } else {
                 return Ok(());
             };
+            // Only the user knows the earlier value of what these texts ask for.
+            if last.contains("lower the resources of") || self.has_undeclared_path(&fixes) {
+                self.site.log.push("the last edits are reverted".to_owned());
+                self.site.document = self.versions.pop().ok_or(last.clone())?;
+                last.clear();
+            }
             self.follow(&fixes, 0)?;
             // Long enough for the alerts about recent restarts to end.
             self.site.pass(3700);
         }
         Err(format!("the advice does not heal the stack: {last}"))
+    }
+
+    /// True if the plan with these consents reports that the stack lacks the path of a disk.
+    fn has_undeclared_path(&self, fixes: &[Fix]) -> bool {
+        let Some(Fix::Consent(consents)) = fixes.first() else { return false };
+        let stack = &self.site.stack();
+        let request =
+            PlanRequest { stack, digest: "audited", operation: Operation::Apply, consents };
+
+        let plan = block_on(tsinfra::survey::plan(&self.site.sandbox, &request));
+        plan.is_ok_and(|plan| plan.note_lines().concat().contains("declare that path on"))
     }
 
     /// Adopts an ejected stack, and follows the refusals.

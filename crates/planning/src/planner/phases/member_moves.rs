@@ -237,6 +237,13 @@ fn check<'a>(input: &PlanInput<'a>, plan: &mut PlanDraft, transfers: &[MemberTra
                 "{name} starts on its data in {}. Nothing is copied or deleted.",
                 new_directories(to)
             ));
+            if to.same_paths(local) < local.displaced.len() {
+                plan.findings.note(format!(
+                    "{name} last ran in {}. If its disk has kept that path, declare that path on {}.",
+                    old_directories(local),
+                    to.hostname
+                ));
+            }
             continue;
         }
 

@@ -320,12 +320,8 @@ pub fn refuse_taken_destinations(input: &PlanInput<'_>, plan: &Plan) -> Findings
     }
 
     for one in member_moves::all(input) {
-        let Some((to, method)) = &one.route else { continue };
-        if !matches!(method, MoveMethod::Copy | MoveMethod::SameDisk)
-            && !needs_decision(input, &one)
-        {
-            continue;
-        }
+        // `guard_destinations` protects the directories of members that await a decision.
+        let Some((to, MoveMethod::Copy | MoveMethod::SameDisk)) = &one.route else { continue };
 
         for free in &to.directories {
             let operation = plan.changes.get(free.key).map(|change| change.operation);
