@@ -245,6 +245,13 @@ impl<'a> MemberTransfer<'a> {
 
         let id = match node_state(input, pod) {
             PodNodeState::Unscheduled => return after,
+            // Kubernetes removes the pods of a deleted Node at any moment, which would make a
+            // deletion stale.
+            PodNodeState::Down if self.local.member.live_node().is_none() => {
+                let title = format!("wait for Kubernetes to remove {key} from its deleted node");
+                let step = Step::waiting(title, BECAUSE, after, until, timeout_seconds);
+                plan.add_step(delete_id(key), step)
+            }
             // The check has found the member's disk on another node, so the old pod has no data.
             PodNodeState::Down => {
                 let unbound = Expect::Gone { object: self.local.displaced[0].volume.clone() };
