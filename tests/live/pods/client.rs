@@ -65,7 +65,8 @@ impl Client {
 
     async fn list(&self, kind: Kind) -> Result<Vec<(ObjectKey, LiveObject)>, String> {
         let options = LiveOptions { kubeconfig: Some(self.kubeconfig.clone()), context: None };
-        let namespace = (kind != Kind::PersistentVolume).then(|| self.namespace.to_owned());
+        let is_namespaced = !matches!(kind, Kind::PersistentVolume | Kind::Node);
+        let namespace = is_namespaced.then(|| self.namespace.to_owned());
         let list = ListRequest { kind, namespace, labels: Labels::new() };
         let scope = ReadScope { lists: vec![list], ..ReadScope::default() };
         let seen =

@@ -41,11 +41,16 @@ impl PodFixture {
     pub(super) fn evidence(&self) -> Evidence {
         let mut found = Evidence::default();
         let stack: serde_json::Value = toml::from_str(&self.stack).expect("TOML");
+        let nodes = self.client.objects(Kind::Node);
         for (key, pod) in self.client.objects(Kind::Pod).iter() {
             if pod.label("statefulset.kubernetes.io/pod-name").is_some() {
                 let mut conditions =
                     pod.value["status"]["conditions"].as_array().into_iter().flatten();
-                let is_ready = !pod.is_terminating()
+                // The pod of a deleted Node keeps its last status until Kubernetes removes it.
+                let node = pod.value["spec"]["nodeName"].as_str();
+                let has_node = nodes.iter().any(|(key, _)| node == Some(&key.name));
+                let is_ready = has_node
+                    && !pod.is_terminating()
                     && conditions.any(|it| it["type"] == "Ready" && it["status"] == "True");
                 found.pods.insert(key.name.clone(), is_ready.then(|| pod.uid().to_owned()));
             }
