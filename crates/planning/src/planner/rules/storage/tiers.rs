@@ -21,10 +21,12 @@ use crate::planner::rules::storage::released_volumes;
 
 /// Checks that each local tier has a volume without old data for every member.
 pub fn check_volumes(input: &PlanInput<'_>) -> Findings {
+    let postponed = member_moves::guard_destinations(input, &Selection::default()).postponed;
+
     let mut found = Findings::default();
     for tier in input.stack.storage.values().filter(|tier| tier.is_local()) {
         if !refuse_too_few_volumes(input, &mut found, tier) {
-            check_free_volumes(input, &mut found, tier);
+            check_free_volumes(input, &mut found, tier, &postponed);
         }
     }
     found
@@ -32,7 +34,12 @@ pub fn check_volumes(input: &PlanInput<'_>) -> Findings {
 
 /// Refuses members that would never get a volume from the tier. Otherwise, notes which volumes new
 /// members will get.
-fn check_free_volumes(input: &PlanInput<'_>, found: &mut Findings, tier: &Tier) {
+fn check_free_volumes(
+    input: &PlanInput<'_>,
+    found: &mut Findings,
+    tier: &Tier,
+    postponed: &[&ObjectKey],
+) {
     let supply = TierVolumes::new(input, tier);
     let mut free = supply.free.clone();
     free.extend(supply.recycled(input, tier));
@@ -46,9 +53,8 @@ fn check_free_volumes(input: &PlanInput<'_>, found: &mut Findings, tier: &Tier) 
             .filter_map(|claim| input.stack.names.set_of_claim(claim))
             .collect();
 
-        let guarded = member_moves::guard_destinations(input, &Selection::default());
         let mut offered = free.clone();
-        offered.retain(|volume| !guarded.postponed.contains(volume));
+        offered.retain(|volume| !postponed.contains(volume));
         if offered.len() >= supply.needed.len() {
             free = offered;
         }
