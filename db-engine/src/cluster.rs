@@ -236,17 +236,10 @@ impl VolumeContent {
     ];
 
     /// The kinds of content without which a member's data is incomplete, with data first.
-    pub const ESSENTIAL: [Self; 9] = [
-        Self::Data,
-        Self::ExtraData(2),
-        Self::ExtraData(3),
-        Self::ExtraData(4),
-        Self::ExtraData(5),
-        Self::ExtraData(6),
-        Self::ExtraData(7),
-        Self::ExtraData(8),
-        Self::Wal,
-    ];
+    pub const ESSENTIAL: [Self; 9] = {
+        let [essential @ .., Self::Logs] = Self::ALL else { panic!("the logs come last") };
+        essential
+    };
 
     /// The kinds of content that can be stored on their own volume instead of the data volume.
     pub const SEPARABLE: [Self; 2] = [Self::Wal, Self::Logs];

@@ -61,12 +61,18 @@ pub struct GuardedDestinations<'a> {
     pub held: BTreeMap<ObjectKey, ObjectKey>,
 }
 
+/// How a plan keeps other members off a member's new directories.
+enum DestinationGuard {
+    /// The plan creates no volume for them.
+    Postpone,
+    /// The plan creates volumes that only the member's PVCs can bind.
+    Hold,
+}
+
 pub fn guard_destinations<'a>(
     input: &PlanInput<'a>,
     selection: &Selection,
 ) -> GuardedDestinations<'a> {
-    let is_apply = *input.operation == Operation::Apply;
-    let has_lost_member = !input.declared_lost().is_empty();
     let mut guarded = GuardedDestinations::default();
 
     for one in member_moves::all(input) {
@@ -74,30 +80,66 @@ pub fn guard_destinations<'a>(
         let pairs = one.local.displaced.iter().zip(&to.directories);
         let new = pairs.filter(|(_, free)| free.live.is_none());
 
-        let must_wait = match method {
-            // The user has decided to give the volume to the lost member.
-            MoveMethod::OfferSameDisk { .. } if one.is_contested && has_lost_member => continue,
-            // After a rename, the directory holds the member's data.
-            MoveMethod::OfferSameDisk { .. } => {
-                !is_apply
-                    || has_lost_member
-                    || is_excluded(input, selection, &one.local)
-                    || member_moves::is_tier_growing(input, &one.local)
-                    || one.local.is_departing()
-                    || one.local.is_moving()
-                    || one.is_contested
+        match guard_for(input, selection, &one, *method) {
+            Some(DestinationGuard::Postpone) => {
+                guarded.postponed.extend(new.map(|(_, free)| free.key));
             }
-            MoveMethod::Copy if is_apply && is_postponed(input, &one) => true,
-            MoveMethod::Copy | MoveMethod::SameDisk | MoveMethod::OfferCopy => continue,
-        };
-        if must_wait {
-            guarded.postponed.extend(new.map(|(_, free)| free.key));
-        } else {
-            // The apply prepares a replacement, whose PVC has the same name.
-            guarded.held.extend(new.map(|(claim, free)| (free.key.clone(), claim.key.clone())));
+            Some(DestinationGuard::Hold) => {
+                guarded.held.extend(new.map(|(claim, free)| (free.key.clone(), claim.key.clone())));
+            }
+            None => {}
         }
     }
     guarded
+}
+
+fn guard_for(
+    input: &PlanInput<'_>,
+    selection: &Selection,
+    one: &MemberMove<'_>,
+    method: MoveMethod,
+) -> Option<DestinationGuard> {
+    match method {
+        // The user has decided to give the volume to the lost member.
+        MoveMethod::OfferSameDisk { .. }
+            if one.is_contested && !input.declared_lost().is_empty() =>
+        {
+            None
+        }
+        // The replacement's PVC has the same name as the member's.
+        MoveMethod::OfferSameDisk { .. } if may_prepare_replacement(input, selection, one) => {
+            Some(DestinationGuard::Hold)
+        }
+        // After a rename, the directory holds the member's data.
+        MoveMethod::OfferSameDisk { .. } => Some(DestinationGuard::Postpone),
+        MoveMethod::Copy if *input.operation == Operation::Apply && is_postponed(input, one) => {
+            Some(DestinationGuard::Postpone)
+        }
+        MoveMethod::Copy | MoveMethod::SameDisk | MoveMethod::OfferCopy => None,
+    }
+}
+
+/// True if the request can be the apply that comes before the `replace` of this member.
+fn may_prepare_replacement(
+    input: &PlanInput<'_>,
+    selection: &Selection,
+    one: &MemberMove<'_>,
+) -> bool {
+    if *input.operation != Operation::Apply || !input.declared_lost().is_empty() {
+        return false;
+    }
+
+    // Such a member keeps its data or leaves, so it is never replaced.
+    if one.local.is_departing() || one.local.is_moving() {
+        return false;
+    }
+
+    // The user may have added the directory for a new member.
+    if one.is_contested || member_moves::is_tier_growing(input, &one.local) {
+        return false;
+    }
+
+    !is_excluded(input, selection, &one.local)
 }
 
 fn is_excluded(input: &PlanInput<'_>, selection: &Selection, local: &LocalMember<'_>) -> bool {
