@@ -39,7 +39,7 @@ use self::problem::ProblemAdvisor;
 use crate::health::cluster::outage;
 use crate::health::problems::HealthProblem;
 use crate::model::concerns::memory_fix;
-use crate::model::irrecoverable::{RENAME_HINT, is_on_lost_local_disk, steps_for_hung_leader};
+use crate::model::irrecoverable::{is_on_lost_local_disk, rename_hint, steps_for_hung_leader};
 use crate::model::retained::RetainedVolume;
 use crate::planner::rules::databases::login;
 use crate::survey::{StackSurvey, connection};
@@ -239,8 +239,9 @@ fn diagnosis(survey: &StackSurvey, invocation: &Invocation, problem: &HealthProb
         && let Some(mut fixes) = steps_for_hung_leader(&survey.stack, cluster, member)
     {
         let why = format!(
-            "{why}. The database's leader may hang until that pod runs. {RENAME_HINT}If the disk is \
-             lost, start the pod on an empty volume, which retains the old one: {}. Then check again:",
+            "{why}. The database's leader may hang until that pod runs. {}If the disk is \
+             lost, start the pod on empty volumes, which retains the old ones: {}. Then check again:",
+            rename_hint(),
             fix::clauses(&fixes, &target, &survey.stack.namespace).join(", then ")
         );
         fixes.push(Subcommand::Status.into());
@@ -261,7 +262,8 @@ fn diagnosis(survey: &StackSurvey, invocation: &Invocation, problem: &HealthProb
             let mut fixes = Vec::new();
             let mut why = match tied_node {
                 Some(node) if is_on_lost_local_disk(member) => format!(
-                    "{why}. The pod's volume is on {node}. {RENAME_HINT}Otherwise, recover that node."
+                    "{why}. The pod's volume is on {node}. {}Otherwise, recover that node.",
+                    rename_hint()
                 ),
                 Some(node) if is_open(&survey.observed, node, pod) => format!(
                     "{why}. The pod's volume is on {node}. If that node lacks CPU or memory, free \

@@ -1,5 +1,7 @@
 //! The node of TDengine's mnode leader is lost for good, and the next leader hangs.
 
+use std::collections::BTreeSet;
+
 use tsinfra::plan::fix::{Fix, KubectlCall, Subcommand};
 use tsinfra::plan::invocation::Invocation;
 use tsinfra::reconcile::checkup::Checkup;
@@ -10,18 +12,40 @@ use super::*;
 #[test]
 fn advice_works_with_an_added_volume() {
     let spare = "{ node = 'worker-4', path = '/mnt/history/data', capacity = '200Gi' },";
-    follow_advice(|text| text.replace("volumes = [", &format!("volumes = [\n{spare}")));
+    let text = three_machines("tdengine");
+    follow_advice(&text, &text.replace("volumes = [", &format!("volumes = [\n{spare}")));
 }
 
 #[test]
 fn advice_works_with_a_swapped_volume() {
-    follow_advice(|text| text.replace("worker-1", "worker-4"));
+    let text = three_machines("tdengine");
+    follow_advice(&text, &text.replace("worker-1", "worker-4"));
+}
+
+#[test]
+fn advice_covers_a_log_volume_on_another_tier() {
+    let directories = ["worker-1", "worker-2", "worker-3"]
+        .map(|node| format!("{{ node = '{node}', path = '/mnt/logs', capacity = '10Gi' }}"));
+    let logs = "'200Gi', logs = { tier = 'logs', size = '10Gi' } }\n";
+    let text = format!(
+        "{}\n[storage.logs]\nkind = 'local'\nvolumes = [{}]",
+        three_machines("tdengine").replace("\"200Gi\" }\n", logs),
+        directories.join(",")
+    );
+    follow_advice(&text, &text.replace("worker-1", "worker-4"));
 }
 
 /// The advice must lead to a database that can judge the member's replacement.
-fn follow_advice(edit: impl Fn(&str) -> String) {
-    let text = three_machines("tdengine");
-    let (world, before) = (loaded(&text), stack(&text));
+fn follow_advice(text: &str, edited: &str) {
+    let (world, before) = (loaded(text), stack(text));
+    let volumes = || {
+        let cluster = world.snapshot();
+        let bound = cluster
+            .of_kind(Kind::PersistentVolume)
+            .filter(|(_, volume)| volume["spec"]["claimRef"].is_object());
+        BTreeSet::from_iter(bound.map(|(key, _)| key.clone()))
+    };
+    let old_volumes = volumes();
     world.modify_cluster(|it| it.delete(&ObjectKey::cluster_scoped(Kind::Node, "worker-1")));
     rest(&world, 600);
 
@@ -31,7 +55,7 @@ fn follow_advice(edit: impl Fn(&str) -> String) {
     let refusals = plan(&world, &Task::replace(&world, &before, "history-data-0")).refusals;
     assert_eq!(refusals[0].fixes, fixes[..fixes.len() - 1]);
 
-    let wanted = stack(&edit(&text));
+    let wanted = stack(edited);
     for fix in fixes {
         match fix {
             Fix::Command(Subcommand::ApplyTarget(address)) => {
@@ -51,6 +75,7 @@ fn follow_advice(edit: impl Fn(&str) -> String) {
         }
     }
     rest(&world, 600);
+    assert!(volumes().is_superset(&old_volumes));
 
     let restart = plan(&world, &wanted);
     assert!(!restart.recovering.is_empty() && run(&world, &restart).is_complete(&restart));

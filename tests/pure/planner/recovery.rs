@@ -156,6 +156,26 @@ fn seed_is_replaced_before_data_node() {
     assert_settled(&world, &wanted);
 }
 
+/// The plan changes the seed pool's StatefulSet twice: for the edit, and for the temporary seed.
+#[test]
+fn seed_is_replaced_together_with_an_edit_of_its_pool() {
+    let text = with_spare_volumes();
+    let renamed = text.replace("pool.config]", "pool.meta]")
+        + "[[moved]]\nfrom = 'cluster.history.pool.config'\nto = 'cluster.history.pool.meta'\n";
+    let larger = changed(&text, "size = \"5Gi\"", "size = \"6Gi\"");
+
+    let world = world(&text, 4);
+    lose_node_of(&world, "history-config-0", 1_000_000);
+
+    let recreating = plan(&world, &Task::replace(&world, &stack(&larger), "history-config-0"));
+    assert!(recreating.refusals.iter().any(|it| it.reason.starts_with("cannot change")));
+
+    let updating = plan(&world, &Task::replace(&world, &stack(&renamed), "history-config-0"));
+    assert_eq!(updating.refusals, []);
+    let outcome = run(&world, &updating);
+    assert!(outcome.is_complete(&updating), "{outcome:#?}");
+}
+
 #[test]
 fn resumed_restart_skips_updated_members() {
     let world = world(STACK, 3);

@@ -8,7 +8,7 @@ use tsinfra_model::stack::{Cluster, Stack};
 use tsinfra_model::wording::summarize_names;
 
 use super::Advice;
-use crate::model::irrecoverable::{IrrecoverableLoss, RENAME_HINT, restore_help};
+use crate::model::irrecoverable::{IrrecoverableLoss, rename_hint, restore_help};
 use crate::model::retained::RetainedVolume;
 use crate::survey::{StackSurvey, connection};
 
@@ -65,7 +65,7 @@ pub(super) fn with_restore(
     let restore = format!(
         "{}. {}If that data cannot be recovered, {}.",
         loss.describe(),
-        if loss.may_be_renamed { RENAME_HINT } else { "" },
+        if loss.may_be_renamed { rename_hint() } else { String::new() },
         restore_help(stack, observed, name)
     );
     match other {

@@ -1,5 +1,7 @@
 //! A cluster that has lost so many members that no replacement can bring it back.
 
+use std::collections::BTreeSet;
+
 use db_engine::cluster::Role;
 use tsinfra_model::diagnosis::member::MemberCondition;
 use tsinfra_model::k8s::object::LABEL_TIER;
@@ -7,7 +9,7 @@ use tsinfra_model::observed::{LiveObject, Observed};
 use tsinfra_model::plan::fix::{Fix, StackChange, Subcommand};
 use tsinfra_model::plan::upgrade::UpgradeBackup;
 use tsinfra_model::stack::Stack;
-use tsinfra_model::wording::summarize_names;
+use tsinfra_model::wording::{capitalized, summarize_names};
 
 use super::cluster::ClusterModel;
 use super::member::MemberModel;
@@ -27,19 +29,23 @@ pub struct IrrecoverableLoss {
 }
 
 /// A renamed node looks like a lost one, but its data is intact.
-pub const RENAME_HINT: &str = "If the node was renamed, or its disk has moved, change the volume's \
-                               node in the stack and apply. ";
+pub const RENAME_CLAUSE: &str = "if the node was renamed, or its disk has moved, change the \
+                                 volume's node in the stack and apply";
 
-/// [`RENAME_HINT`] for the start of a refusal's help.
-pub const RENAME_CLAUSE: &str = "if the node was renamed, or its disk has moved, change the volume's node in the stack and apply";
+/// Returns [`RENAME_CLAUSE`] as a sentence that another one follows.
+pub fn rename_hint() -> String {
+    format!("{}. ", capitalized(RENAME_CLAUSE))
+}
 
 /// True if a member has lost the node of its volume in a local tier.
 pub fn is_on_lost_local_disk(member: &MemberModel<'_>) -> bool {
-    let is_local = |volume: &LiveObject| {
-        volume.label(LABEL_TIER).is_some() && preparation::directory(&volume.value).is_some()
-    };
     matches!(member.condition(), MemberCondition::NodeLost { .. })
-        && member.volumes().any(|(_, volume)| is_local(volume))
+        && member.volumes().any(|(_, volume)| local_tier(volume).is_some())
+}
+
+/// Returns the name of a volume's tier, if that is a local tier.
+fn local_tier(volume: &LiveObject) -> Option<&str> {
+    preparation::directory(&volume.value).and(volume.label(LABEL_TIER))
 }
 
 /// Returns the steps that give a lost member a pod again, if its database may hang without one.
@@ -58,12 +64,14 @@ pub fn steps_for_hung_leader(
         return None;
     }
 
-    let tier = member.volumes().find_map(|(_, volume)| volume.label(LABEL_TIER))?;
-    let tier = stack.tier_address(tier);
-    let mut fixes: Vec<Fix> = vec![
-        StackChange::AddVolumes(tier.clone()).into(),
-        Subcommand::ApplyTarget(tier.to_string()).into(),
-    ];
+    let tiers = BTreeSet::from_iter(member.volumes().filter_map(|(_, volume)| local_tier(volume)));
+    let mut fixes: Vec<Fix> = Vec::new();
+    for tier in &tiers {
+        fixes.push(StackChange::AddVolumes(stack.tier_address(tier)).into());
+    }
+    for tier in &tiers {
+        fixes.push(Subcommand::ApplyTarget(stack.tier_address(tier).to_string()).into());
+    }
     fixes.extend(member.claims.iter().map(|(claim, _)| Fix::delete(claim)));
     fixes.push(Fix::delete(&member.key));
     Some(fixes)

@@ -56,6 +56,14 @@ impl<'a> PlanInput<'a> {
         pods
     }
 
+    /// The object as the API server would store it after its planned change.
+    pub fn stored_preview(&self, key: &ObjectKey) -> Option<&'a serde_json::Value> {
+        match &self.previews.get(key)?.result {
+            Preview::Stored(stored) => Some(stored),
+            _ => None,
+        }
+    }
+
     /// A cluster's entry in the state, even if the stack no longer declares the cluster.
     pub fn cluster_state(&self, name: &str) -> Option<&'a ClusterState> {
         self.observed.inventory.as_ref()?.clusters.get(name)

@@ -18,7 +18,7 @@ use tsinfra_model::wording;
 
 use crate::desired::members;
 use crate::model::cluster::ClusterModel;
-use crate::model::irrecoverable::{RENAME_CLAUSE, RENAME_HINT, is_on_lost_local_disk};
+use crate::model::irrecoverable::{RENAME_CLAUSE, is_on_lost_local_disk, rename_hint};
 use crate::model::member::MemberModel;
 use crate::model::pool::PoolModel;
 use crate::planner::facts::membership::dead_member::{
@@ -157,7 +157,7 @@ fn report_member(
         let text = format!(
             "The Kubernetes node of {name} is down, and the database cannot reach the member. \
              {}If the node will not recover, {fix}.",
-            if is_on_lost_local_disk(member) { RENAME_HINT } else { "" }
+            if is_on_lost_local_disk(member) { rename_hint() } else { String::new() }
         );
         let fix =
             if can_replace { MemberFix::Replace } else { MemberFix::ResolveNote(text.clone()) };
@@ -193,6 +193,10 @@ pub fn refuse_concurrent_changes(
     lost: &DeadMember<'_>,
 ) -> Findings {
     let mut found = Findings::default();
+    // The plan sets the temporary seed with an update, which needs the StatefulSet's UID.
+    let sets_seed = seed::can_rejoin_via_peer(input, lost.pool.cluster, &lost.address)
+        && !seed::uses_temporary_seed(input, lost.pool);
+
     let is_disruptive = |pool: &&PoolModel<'_>| {
         // The plan that creates a StatefulSet restarts none of its running members.
         if pool.live.is_none() {
@@ -203,7 +207,7 @@ pub fn refuse_concurrent_changes(
             // those first.
             let is_needed = pool.stateful_set == lost.pool.stateful_set
                 && recreation::changes_new_claims(&pool.stateful_set, &change.fields);
-            change.operation == ChangeOperation::Replace && !is_needed
+            change.operation == ChangeOperation::Replace && (sets_seed || !is_needed)
                 || any_restarts_members(input, &pool.stateful_set, &change.fields)
         })
     };

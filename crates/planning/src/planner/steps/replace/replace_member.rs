@@ -334,7 +334,10 @@ fn seed_from_peer(
         plan.findings.merge(replacements::refuse_new_seed_image(failed, live));
     }
     let (object, uid) = (pool.stateful_set.clone(), live.uid().to_owned());
-    let digest = fields::digest(&manifest, &live.value);
+    // The plan's own update of the StatefulSet comes first.
+    let is_updated = plan.steps.contains(&update_id(&object));
+    let updated = input.stored_preview(&object).filter(|_| is_updated);
+    let digest = fields::digest(&manifest, updated.unwrap_or(&live.value));
     let expect =
         Expect::Unchanged { object: object.clone(), uid: uid.clone(), digest: digest.clone() };
     let action = Action::Update { object: object.clone(), uid, digest, manifest, force: false };
@@ -342,7 +345,9 @@ fn seed_from_peer(
     let because = "an empty seed node would otherwise bootstrap a second cluster";
     let step =
         Step::immediate(action, Effect::HARMLESS, title, because, after, API_TIMEOUT_SECONDS);
-    let step = Step { expects: vec![expect], until: Until::ControllerSynced { object }, ..step };
+    // Preconditions must also hold before the plan's first step.
+    let expects = if is_updated { Vec::new() } else { vec![expect] };
+    let step = Step { expects, until: Until::ControllerSynced { object }, ..step };
     let id = plan.add_step(StepName::SetSeed(&pool.stateful_set), step);
     plan.findings.defer_for(failed.cluster.sets(), format!(
         "{} is temporarily configured to join through {}. The next plan restarts the member once \

@@ -11,7 +11,6 @@ use tsinfra_model::plan::Change;
 use tsinfra_model::plan::effect::Effect;
 use tsinfra_model::plan::step::{Action, Expect, Step, StepId, StepName};
 use tsinfra_model::wording::count;
-use tsinfra_model::world::Preview;
 
 use crate::planner::draft::{PlanDraft, update_id};
 use crate::planner::facts::membership::departures::ShrinkingPool;
@@ -63,8 +62,8 @@ fn shrink(
         input.desired.objects.get(set).map(|object| with_replicas(&object.manifest, ordinal));
     let manifest = manifest.unwrap_or_default();
     // The first update also applies all other changes, so later updates must expect them.
-    let before = match input.previews.get(set).map(|previewed| &previewed.result) {
-        Some(Preview::Stored(stored)) if ordinal + 1 < shrinking.current_replicas => stored,
+    let before = match input.stored_preview(set) {
+        Some(stored) if ordinal + 1 < shrinking.current_replicas => stored,
         _ => &live.value,
     };
     let digest = fields::digest(&manifest, &with_replicas(before, ordinal + 1));
