@@ -58,6 +58,7 @@ fn without_target(text: &str, target: &str) -> String {
         let Some((first, rest)) = prefixes.into_iter().find(|(first, _)| line.starts_with(first))
         else {
             let line = line.strip_suffix(&format!(" {target}")).unwrap_or(line);
+            let line = line.replace(&format!(" {target}`"), "`");
             let _ = writeln!(shown, "{}", line.replace(&format!("kubectl {target}"), "kubectl"));
             continue;
         };

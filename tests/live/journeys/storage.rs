@@ -348,6 +348,8 @@ pub(super) fn replaced(stage: &dyn TestEnv, transcript: &mut Transcript<'_>) {
     stage.lose_node(FAILING_NODE);
     assert_eq!(current_node(), None, "{}", stage.tsinfra(&["status"]).text);
     stage.write("stack.toml", &stack_on(&["worker-1", "worker-2", "worker-3"], 3));
+    transcript.remark("the apply reserves the new volume for the member's PVC");
+    transcript.run(&["apply", "--auto-approve"]);
     transcript.run(&["plan", "--detailed-exitcode"]);
     transcript.run(&["replace", "stack.toml", "db-data-2", "--auto-approve"]);
     transcript.run(&["replace", "stack.toml", "db-data-2", "--auto-approve"]);
