@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
+use std::time::{Duration, SystemTime};
 
 use db_engine::backup::cluster_files::{DataFile, FileTask, MemberInstall, RecordedMember};
 use db_engine::backup::{ExportUnit, Instruction};
@@ -13,7 +14,7 @@ use serde_json::{Value, json};
 use crate::{err, folder, out};
 
 const CONFIG: &str = r#"{"config":{"isRsma":"0","keep0":"9","keep1":"9","keep2":"9","tsdbPageSize":"8",
-"szPage":"6","daysPerFile":	"60",
+"szPage":"6","dbname":"1.meters","daysPerFile":	"60",
 "tsdb.encryptAlgorithm":"0","tdbEncryptAlgorithm":"0","syncCfg.myIndex":	"0",
 "syncCfg.nodeInfo":[{"nodeId":"1"},{"nodeId":"41"},{"nodeId":"4"}]},"state":{"commit version":"6"}}"#;
 
@@ -30,7 +31,7 @@ const DATA: &str = "vnode/vnode2/tsdb/v2f-3ver1.data";
 const FAKES: &str = r#"
 sync() { :; }
 timeout() { shift 3; "$@"; }
-taos() { echo '"db:6030"' > "$result/1"; printf 'taos>\nQuery OK, 1 row(s) in set\n'; }
+taos() { echo "${*: -1}" >> statements; echo '"db:6030"' > "$result/1"; printf 'taos>\nQuery OK, 1 row(s) in set\n'; }
 taosd() {
   if [ "$(< mnode/data/sdb.data)" = readable ]; then echo '{}' > sdb.json; return 3; fi
   echo '01/04 21:46:54.069065 00028644 C MND ERROR qnode:2, failed to perform insert action since Object is dropping'
@@ -149,6 +150,77 @@ fn installed_replica_has_the_pages_of_the_cut_and_its_own_identity() {
     }
     let error = target.run(FileTask::Receive { backup: "second" }).expect_err("another backup");
     assert!(error.contains("a part of backup first"), "{error}");
+}
+
+const JOURNAL: &str = "meta/main.tdb-journal.7";
+
+/// The table index has five pages of 8 bytes. Its journal has a page that taosd has read, and a
+/// cleared page of each kind: a leaf, an interior page with a child, and an overflow page.
+const INDEX: &str = "page1...page2...page3...page4...page5...";
+const CLEARED: &str = "\x01\0\0\0\x02\x05\0older\x02\0\0\0\x02\0\0zzzzz\
+                       \x03\0\0\0\0\x09\0\0\0\0\0z\x05\0\0\0\x04\0\0\0\0\0\0z";
+const CORRECTED: &str = "\x01\0\0\0\x02\x05\0older\x02\0\0\0page2...\
+                         \x03\0\0\0page3...\x05\0\0\0page5...";
+
+/// Returns a volume whose table index has reused free pages since its last commit.
+fn with_cleared_pages(index_time: SystemTime) -> Volume {
+    let volume = Volume::with_vnode();
+    volume.write("vnode/vnode2/vnode.json", &CONFIG.replace(r#"szPage":"6"#, r#"szPage":"8"#));
+    volume.write("vnode/vnode2/meta/main.tdb", INDEX);
+    volume.write(&format!("vnode/vnode2/{JOURNAL}"), CLEARED);
+
+    let index = fs::File::open(volume.path("vnode/vnode2/meta/main.tdb")).expect("the index");
+    index.set_modified(index_time).expect("a time");
+    volume
+}
+
+#[test]
+fn cut_and_restore_keep_the_links_of_free_pages() {
+    let source = with_cleared_pages(SystemTime::UNIX_EPOCH);
+    source.cut(5).expect("a cut");
+    assert_eq!(source.read(&format!("tsinfra-backup/files/2/{JOURNAL}")), CORRECTED);
+    assert_eq!(source.read(&format!("vnode/vnode2/{JOURNAL}")), CLEARED);
+
+    // Release 0.3.0 has stored the journal unchanged.
+    source.write(&format!("tsinfra-backup/files/2/{JOURNAL}"), CLEARED);
+    let target = Volume::empty();
+    fs::rename(source.path("tsinfra-backup/files/2"), target.path("tsinfra-backup/files/2"))
+        .expect("moved");
+    target.write("tsinfra-backup/files/dnode/dnode.json", r#"{"dnodeId":	1}"#);
+
+    let member = &RecordedMember { id: 4, ..RecordedMember::default() };
+    let addresses = &[(4, "copy-0".to_owned())].into();
+    target.run(FileTask::Receive { backup: "first" }).expect("received");
+    let install = MemberInstall { member, addresses, keeps_expired_rows: false };
+    target.run(FileTask::Install(&install)).expect("installed");
+    assert_eq!(target.read(&format!("vnode/vnode2/{JOURNAL}")), CORRECTED);
+}
+
+#[test]
+fn cut_flushes_again_if_a_free_page_may_be_overwritten() {
+    let volume = with_cleared_pages(SystemTime::now() + Duration::from_secs(3600));
+
+    let error = volume.cut(5).expect_err("no committed copy of the free pages");
+    assert!(error.trim_end().ends_with("clients keep creating tables"), "{error}");
+    assert_eq!(volume.read("tsinfra-backup/statements"), "FLUSH DATABASE `meters`\n");
+}
+
+#[test]
+fn cut_refuses_a_sparse_table_index() {
+    let volume = Volume::with_vnode();
+    let index = fs::File::options().write(true).open(volume.path("vnode/vnode2/meta/main.tdb"));
+    index.and_then(|index| index.set_len(2 << 30)).expect("a sparse file");
+
+    let error = volume.cut(5).expect_err("a damaged index");
+    assert!(error.contains("the table index of vnode2 is damaged"), "{error}");
+}
+
+#[test]
+fn cut_accepts_the_files_of_the_vendors_entrypoint() {
+    let volume = Volume::with_vnode();
+    volume.write(".docker-entrypoint-inited", "");
+    volume.write(".docker-entrypoint-root-password-changed", "");
+    volume.cut(5).expect("a cut");
 }
 
 #[test]

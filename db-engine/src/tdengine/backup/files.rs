@@ -13,8 +13,16 @@ use crate::backup::{Answers, Definitions, ExportUnit, Instruction, QueryResult, 
 use crate::statement::Statement;
 use crate::topology::Topology;
 
-const CUT: &str = concat!(include_str!("client.sh"), include_str!("files/cut.sh"));
-const INSTALL: &str = concat!(include_str!("client.sh"), include_str!("files/install.sh"));
+const CUT: &str = concat!(
+    include_str!("client.sh"),
+    include_str!("files/journal.sh"),
+    include_str!("files/cut.sh")
+);
+const INSTALL: &str = concat!(
+    include_str!("client.sh"),
+    include_str!("files/journal.sh"),
+    include_str!("files/install.sh")
+);
 
 /// The unit that every member gets: the list of dnodes, and the hash of the password.
 const DNODE: &str = "dnode";

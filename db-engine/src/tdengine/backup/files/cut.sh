@@ -1,4 +1,4 @@
-# Copies a consistent state of a running dnode's files to the staging directory. It follows client.sh.
+# Copies a consistent state of a running dnode's files to the staging directory. It follows client.sh and journal.sh.
 #   digest                     print a digest of the schemas and of the vnodes' placement, or `busy` during a transaction
 #   metadata                   copy the mnode, which must be the leader, and print like `digest`
 #   positions VGROUP...        print the last log index of each vnode
@@ -172,6 +172,30 @@ copy_journal() {
   done
 }
 
+# refuse_sparse_index VNODE
+refuse_sparse_index() {
+  local size blocks
+  read -r size blocks < <(stat -c '%s %b' "$1/meta/main.tdb") || return
+  # No compression of a file system comes near this ratio.
+  [ "$size" -lt $((1 << 30)) ] || [ "$size" -lt $((blocks * 512 * 100)) ] || fail "the table index of ${1##*/} is damaged: it is a \
+sparse file of $size bytes. Set \`method = \"slices\"\`, take a backup, and restore that backup into a new cluster"
+}
+
+# check_index VNODE COPY PAGE_SIZE fails if the copy may lack the committed contents of a reused free page.
+check_index() {
+  local journal database='"dbname":[[:space:]]*"[0-9]+\.([^"]+)"'
+  # A commit first writes the next vnode.json. Only an older main.tdb is certain to have no uncommitted page.
+  [ "$1/meta/main.tdb" -nt "$1/vnode.json" ] || return 0
+  for journal in "$2"/meta/main.tdb-journal.*; do
+    [ -n "$(cleared_entries "$journal" "$3")" ] || continue
+    [[ $config =~ $database ]] || unknown "it found no \`dbname\` in them"
+    # The caller collects the reason in $out.
+    out=$out.flush sql "FLUSH DATABASE \`${BASH_REMATCH[1]}\`"
+    echo 'clients keep creating tables'
+    return 1
+  done
+}
+
 # has_committed VGROUP INDEX sets "config" to vnode.json, and fails until the files have the entry after INDEX.
 has_committed() {
   local vnode=$data/vnode/vnode$1
@@ -203,13 +227,14 @@ try_vnode() {
   # The log and the cache are not needed after a commit.
   local copied=("$vnode"/{vnode.json,sync,meta/main.tdb} "$vnode"/meta/@(invert) "$vnode"/tq/@(subscribe))
   before=$(stamp "${copied[@]}")
-  has_committed "$@" || return
+  has_committed "$@" && refuse_sparse_index "$vnode" || return
   rm -rf "$to" && mkdir -p "$to"/{meta,tq,tsdb} || exit
   for path in "${copied[@]}"; do
     cp -R "$path" "$to/${path#"$vnode"/}" || return
   done
   field "$config" szPage
   copy_journal "$vnode" "$to" "$value" || return
+  check_index "$vnode" "$to" "$value" && keep_free_pages "$to/meta" "$value" || return
   field "$config" tsdbPageSize
   link_files "$1" "$value" || return
   [ ! -e "$vnode/vnode_tmp.json" ] && [ "$before" = "$(stamp "${copied[@]}")" ] || { echo 'it keeps committing'; return 1; }
@@ -229,7 +254,8 @@ repeat() {
 
 command=$1
 shift
-expect "$data" '.running|.udf*|.taosudf*|backup|dnode|lost+found|mnode|qnode|snode|vnode|tsinfra-*'
+# The vendor's entrypoint leaves its markers and the directory of taosExplorer.
+expect "$data" '.docker-entrypoint-*|.running|.udf*|.taosudf*|backup|dnode|explorer|lost+found|mnode|qnode|snode|vnode|tsinfra-*'
 case $command in
   digest) digest;;
   metadata) cut_metadata;;

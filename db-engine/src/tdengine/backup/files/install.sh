@@ -1,4 +1,5 @@
-# Builds a dnode's data directory from what cut.sh wrote, while start.sh waits on the empty volume. It follows client.sh.
+# Builds a dnode's data directory from what cut.sh wrote, while start.sh waits on the empty volume. It follows client.sh and
+# journal.sh.
 #   receive BACKUP   move the downloaded unit aside, and print all units that have arrived
 #   install DNODE COMPONENTS KEEPS_EXPIRED_ROWS (DNODE ADDRESS)...
 #   start            restart the container, unless taosd is running
@@ -48,7 +49,10 @@ set_own_index() {
 
 # install_vnode DIRECTORY
 install_vnode() {
-  local page tier
+  local page tier page_size='"szPage":[[:space:]]*"?([0-9]+)'
+  # Earlier releases have copied the journal unchanged.
+  [[ $(< "$1/vnode.json") =~ $page_size ]] || fail "$1/vnode.json has no \`szPage\`"
+  keep_free_pages "$1/meta" "${BASH_REMATCH[1]}" || exit
   # dd also cuts off what later commits have appended.
   for page in "$1"/tsdb/*.page+([0-9]); do
     dd "if=$page" "of=${page%.*}" "bs=$(stat -c %s "$page")" "seek=${page##*.page}" conv=fsync status=none && rm "$page" || exit
