@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::Durability;
+use crate::secret::looks_secret;
 use crate::statement::Statement;
 use crate::topology::{
     Login, MemberState, MemberUnavailable, Predecessor, Topology, TopologyPart, host,
@@ -508,7 +509,14 @@ impl DatabaseCondition {
             Self::SettingApplied { setting, value } => {
                 let seen = topology.settings.get(setting);
                 if !seen.is_some_and(|seen| seen.eq_ignore_ascii_case(value)) {
-                    return pending(format!("`{setting}` does not have the new value yet"));
+                    let shown = seen.filter(|seen| {
+                        !looks_secret(setting, seen) && !looks_secret(setting, value)
+                    });
+                    let reported = shown.map(|seen| format!(": the database reports `{seen}`"));
+                    return pending(format!(
+                        "`{setting}` does not have the new value yet{}",
+                        reported.unwrap_or_default()
+                    ));
                 }
             }
             Self::SplitSize { above } => {

@@ -68,9 +68,12 @@ pub fn pending_changes(
             continue;
         };
         let is_known = topology.settings.contains_key(name);
-        let sample = if is_known { current } else { value };
-        let expected =
-            if is_known { normalize(value, current) } else { Some(normalize_untyped(value)) };
+        let (sample, expected) = match name.as_str() {
+            // The value is a string, even if it looks like a number.
+            TIME_ZONE => ("UTC", Some(normalize_time_zone(value))),
+            _ if is_known => (current.as_str(), normalize(value, current)),
+            _ => (value.as_str(), Some(normalize_untyped(value))),
+        };
         match expected {
             Some(normalized) if normalized.eq_ignore_ascii_case(current) => {}
             Some(normalized) => changes.push(set_change(name, value, current, sample, normalized)),
@@ -186,6 +189,21 @@ pub fn normalize(value: &str, current: &str) -> Option<String> {
         return bytes(value).map(format_size);
     }
     Some(value.to_owned())
+}
+
+const TIME_ZONE: &str = "cluster.connection.timezone";
+
+/// Formats a time zone as `serverTimezoneFormat` in `pkg/sql/vars.go` does: `8` becomes `+08:00`.
+fn normalize_time_zone(value: &str) -> String {
+    match value.parse::<f64>() {
+        Ok(hours) => {
+            let sign = if hours < 0.0 { '-' } else { '+' };
+            let minutes = (hours.abs().fract() * 60.0).trunc();
+            format!("{sign}{:02}:{minutes:02}", hours.abs().trunc())
+        }
+        Err(_) if value.is_empty() => "UTC".to_owned(),
+        Err(_) => value.to_owned(),
+    }
 }
 
 /// [`normalize`] for a setting whose type is unknown before bootstrap. The type is inferred from

@@ -67,9 +67,11 @@ impl SqlConnection {
         let mut task = JoinSet::new();
         task.spawn(connection);
         let mut connected = Self { client, task, bytes_left };
-        // KaiwuDB 3.2 ignores this option in the startup message.
-        let set_timeout = format!("SET statement_timeout='{}s'", server_timeout.as_secs());
-        match connected.execute(&set_timeout, Mode::Change).await? {
+        // KaiwuDB 3.2 ignores the timeout in the startup message. Checksums hash timestamps as text,
+        // which would otherwise depend on `cluster.connection.timezone`.
+        let seconds = server_timeout.as_secs();
+        let set_up = format!("SET statement_timeout='{seconds}s'; SET TIME ZONE 'UTC'");
+        match connected.execute(&set_up, Mode::Change).await? {
             refused @ Answer::Refused { .. } => classify_rejection(refused),
             Answer::Accepted | Answer::ResultTable(_) => Ok(Ok(connected)),
         }
@@ -259,7 +261,10 @@ mod tests {
         let received = member_task.await.expect("the member received the request");
         // The client does not request TLS, and sends no password unless the server requests one.
         let login = "\0\x03\0\0client_encoding\0UTF8\0user\0root\0database\0defaultdb\0\0";
-        assert_eq!(received[..3], [login, "SET statement_timeout='8s'\0", "SELECT 1\0"]);
+        assert_eq!(
+            received[..3],
+            [login, "SET statement_timeout='8s'; SET TIME ZONE 'UTC'\0", "SELECT 1\0"]
+        );
     }
 
     /// A rejected connection is an error, unless the cause is invalid credentials; then other

@@ -64,9 +64,9 @@ impl PartitionFiles for KwdbPartitions {
         for (window, tables) in windows.iter().zip(gather(all)?) {
             let text = String::from_iter(tables.into_iter().flatten());
             if !text.is_empty() {
-                // Slices from before the sampling have different revisions. A recheck of such a
-                // slice would look like a missed change.
-                summaries.windows.insert(*window, format!("sampled {text}"));
+                // Earlier releases hashed slices without sampling, or in the cluster's time zone. No
+                // backup may take over such a checksum.
+                summaries.windows.insert(*window, format!("sampled in UTC {text}"));
             }
         }
         Ok(summaries)

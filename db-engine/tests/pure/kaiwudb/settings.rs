@@ -1,7 +1,8 @@
 //! Normalization of cluster setting values.
 
 use db_engine::kaiwudb::dialect::kwdb::KWDB;
-use db_engine::kaiwudb::settings::normalize;
+use db_engine::kaiwudb::settings::{normalize, pending_changes};
+use db_engine::topology::Topology;
 
 #[test]
 fn normalizes_values() {
@@ -37,5 +38,20 @@ fn defaults_are_already_normalized() {
     assert!(KWDB.settings.defaults().count() > 200);
     for (name, value) in KWDB.settings.defaults() {
         assert_eq!(normalize(value, value).as_deref(), Some(value), "{name}");
+    }
+}
+
+#[test]
+fn time_zone_is_applied_once_the_database_reports_its_own_format() {
+    let pending = |value: &str, reported: &str| {
+        let setting = |value: &str| [("cluster.connection.timezone".to_owned(), value.to_owned())];
+        let topology = Topology { settings: setting(reported).into(), ..Topology::default() };
+        pending_changes("KWDB", &setting(value).into(), &topology).unwrap().len()
+    };
+
+    for (value, reported) in
+        [("8", "+08:00"), ("-3.5", "-03:30"), ("Asia/Shanghai", "Asia/Shanghai")]
+    {
+        assert_eq!((pending(value, "UTC"), pending(value, reported)), (1, 0), "{value}");
     }
 }
