@@ -30,6 +30,11 @@ pub(super) const UNDECODABLE: i64 = 724;
 /// forever.
 const TIMEOUTS_MAX: usize = 30;
 
+/// The longest time range of one query in the table model, in seconds. For a closed range, the
+/// ConfigNode lists every time partition of every series slot. With 1,500 devices and a row from 1970,
+/// that response exceeds the size of a Thrift frame.
+const SPAN_SECONDS_MAX: i64 = 366 * 86_400;
+
 /// The highest `float_precision` whose rounding exceeds the tolerance of a comparison.
 const DECIMALS_MAX: i32 = 12;
 
@@ -169,8 +174,48 @@ impl BatchRead<'_> {
         Ok(all)
     }
 
-    /// Runs one query. If IoTDB ends it, divides the range.
+    /// Reads the range in parts that each span at most [`SPAN_SECONDS_MAX`], and skips the time
+    /// without rows.
     fn query(self, method: FingerprintMethod) -> QueryResult<Fingerprint> {
+        if !self.is_too_long() {
+            return self.query_once(method);
+        }
+
+        let Some(range) = self.occupied_range()? else { return Ok(Fingerprint::new()) };
+        let occupied = Self { range, ..self };
+
+        // The standard deviations of manifest format 1 cannot be combined.
+        if occupied.is_too_long() && method != FingerprintMethod::Values {
+            return self.in_parts(range.split(2), |part| part.query(method));
+        }
+        occupied.query_once(method)
+    }
+
+    fn is_too_long(self) -> bool {
+        let limit = self.database.ticks(SPAN_SECONDS_MAX).unsigned_abs();
+        !is_tree_model(&self.database.name) && self.range.end.abs_diff(self.range.start) > limit
+    }
+
+    /// Returns the part of the range from its first row to its last. Each query has only one bound.
+    fn occupied_range(self) -> QueryResult<Option<TimeRange>> {
+        let Self { database, batch: Batch { table, .. }, range, answers } = self;
+        let time = sql::time_column(table);
+        let queries = [("min", ">=", range.start), ("max", "<", range.end)].map(
+            |(function, operator, bound)| {
+                let expression = std::iter::once(format!("{function}({time})"));
+                select(database, table, expression, &format!(" WHERE {time} {operator} {bound}"))
+            },
+        );
+        answers.require(queries.clone())?;
+
+        let first = selected(answers.table(&queries[0])?.table, 0).as_i64();
+        let last = selected(answers.table(&queries[1])?.table, 0).as_i64();
+        let rows = first.zip(last).filter(|(first, last)| first <= last);
+        Ok(rows.map(|(first, last)| TimeRange { start: first, end: last + 1 }))
+    }
+
+    /// Runs one query. If IoTDB ends it, divides the range.
+    fn query_once(self, method: FingerprintMethod) -> QueryResult<Fingerprint> {
         let Self { database, batch: Batch { table, columns }, range, answers } = self;
         let all = columns.iter().flat_map(|column| expressions(method, database, column));
         let query =

@@ -71,6 +71,43 @@ fn ramp(query: &str, rows: TimeRange, limit: i64) -> Answer {
     }
 }
 
+/// A closed range of decades makes the ConfigNode list more partitions than a response can hold.
+#[test]
+fn row_from_1970_needs_no_query_of_more_than_a_year() {
+    const YEAR: i64 = 366 * 86_400_000;
+    let times = [5, 57 * YEAR, 57 * YEAR + 1, 130 * YEAR];
+
+    let answer = |query: &str| {
+        let (start, end) = (number_after(query, " >= "), number_after(query, " < "));
+        let range = start.unwrap_or(i64::MIN)..end.unwrap_or(i64::MAX);
+        let rows = Vec::from_iter(times.into_iter().filter(|time| range.contains(time)));
+        match (start, end) {
+            (Some(_), None) => table(&["c0"], vec![vec![json!(rows.first())]]),
+            (None, Some(_)) => table(&["c0"], vec![vec![json!(rows.last())]]),
+            _ => {
+                assert!(range.end - range.start <= YEAR, "{query}");
+                let value = (!rows.is_empty()).then_some(1);
+                aggregates(json!([rows.len(), value, value, value]))
+            }
+        }
+    };
+
+    let columns = vec![ColumnShape { name: "rpm".to_owned(), kind: ValueKind::Number }];
+    let tables =
+        vec![TableShape { name: "t".to_owned(), time_column: Some("time".to_owned()), columns }];
+    let database = DatabaseDefinition {
+        name: "plant".to_owned(),
+        tables,
+        ticks_per_second: 1000,
+        ..Default::default()
+    };
+    let range = TimeRange { start: 0, end: 131 * YEAR };
+    let found = serve(answer, |answers| {
+        Iotdb.fingerprint(FingerprintMethod::Statistics, &database, range, answers)
+    });
+    assert_eq!(found.unwrap().values().map(|digest| digest.count).sum::<u64>(), 4);
+}
+
 proptest! {
     #![proptest_config(proptest_config(64))]
 
