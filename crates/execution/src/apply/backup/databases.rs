@@ -1,6 +1,7 @@
 //! Typed access to the database of a backup or a restore.
 
 use std::fmt::Display;
+use std::time::Duration;
 
 use db_engine::backup::cluster_files::FileTask;
 use db_engine::backup::{
@@ -13,7 +14,12 @@ use tsinfra_model::backup::request::{
 use tsinfra_model::observed::{DatabaseView, Observed, ReadScope};
 
 use super::task_run::{TaskRun, Worker, failed, out_of_order};
+use crate::apply::lock_guard;
 use crate::apply::outcome::StepOutcome;
+use crate::apply::step_context::StepContext;
+
+/// How long the database may fail to report its members before a backup or a restore fails.
+const RESPONSE_PATIENCE: Duration = Duration::from_secs(120);
 
 /// Reads the database's topology, and the pods of the members that have a Job. Fails if a different
 /// database responds.
@@ -21,11 +27,30 @@ pub(super) async fn observe(run: TaskRun<'_>) -> Result<(Topology, Observed), St
     run.watch("checking the members", run.despite_outage(async || read_members(run).await)).await
 }
 
+/// Reads again while the database does not respond. A loaded member can exceed the timeout of one
+/// query, and a backup adds to its load.
+async fn observe_patiently(run: TaskRun<'_>, reads: &ReadScope) -> Result<Observed, StepOutcome> {
+    let StepContext { world, stop, .. } = *run.context;
+    let deadline = world.elapsed() + RESPONSE_PATIENCE;
+
+    loop {
+        let observed = world.observe(reads).await?;
+        let is_silent = observed.databases.values().any(|view| {
+            // Repeated logins can lock the account.
+            matches!(view, DatabaseView::Unreachable { why } if !why.is_login_rejected())
+        });
+        if !is_silent || world.elapsed() >= deadline {
+            return Ok(observed);
+        }
+        lock_guard::sleep_renewing_lease(world, None, stop, lock_guard::POLL_INTERVAL).await?;
+    }
+}
+
 async fn read_members(run: TaskRun<'_>) -> Result<(Topology, Observed), StepOutcome> {
     let (scope, plan) = (&run.action.database, run.context.plan);
     let gets = run.members().map(|member| member.pod.clone()).collect();
     let reads = ReadScope { gets, databases: vec![scope.clone()], ..ReadScope::default() };
-    let observed = run.context.world.observe(&reads).await?;
+    let observed = observe_patiently(run, &reads).await?;
     if let Some(cluster_ids) = run.context.cluster_ids {
         cluster_ids.verify_and_save(&observed).await?;
     }
