@@ -5,6 +5,7 @@
 //! directory, and is not part of this crate.
 
 mod answers;
+pub mod batch_calls;
 pub mod cluster_files;
 mod definitions;
 mod export;
@@ -121,6 +122,11 @@ pub trait Backups: Sync {
 
     /// The engine's second method, which copies its data directories.
     fn cluster_files(&self) -> Option<&'static dyn cluster_files::ClusterFiles> {
+        None
+    }
+
+    /// The engine's way to create many objects faster than with a statement each.
+    fn batch_calls(&self) -> Option<&'static dyn batch_calls::BatchCalls> {
         None
     }
 

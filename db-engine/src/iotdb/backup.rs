@@ -7,8 +7,10 @@ mod access;
 mod aggregates;
 mod dropped;
 mod pages;
+mod series;
 pub(super) mod sql;
 mod tables;
+mod thrift_calls;
 mod tree;
 
 use std::collections::BTreeSet;
@@ -18,6 +20,7 @@ use super::databases::is_tree_model;
 use super::regions::has_tables;
 use super::repair::load_statement;
 use super::scripts::{EXPORT, IMPORT};
+use crate::backup::batch_calls::BatchCalls;
 use crate::backup::{
     Answers, Backups, DatabaseDefinition, Definitions, ExportMethod, ExportUnit, FileExport,
     Fingerprint, FingerprintMethod, Instruction, LoadPosition, QueryResult, TimeRange, Unanswered,
@@ -93,6 +96,10 @@ impl Backups for Iotdb {
 
     fn export_method(&self) -> ExportMethod {
         ExportMethod::Files(&Self)
+    }
+
+    fn batch_calls(&self) -> Option<&'static dyn BatchCalls> {
+        Some(&thrift_calls::ThriftCalls)
     }
 
     fn import(&self, _: i64, unit: &ExportUnit, target: &DatabaseDefinition) -> Vec<Instruction> {

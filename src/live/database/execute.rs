@@ -1,6 +1,7 @@
 //! Sends a change to a database at most once, after checking that the member responds and that its
 //! cluster has quorum.
 
+mod batch;
 pub(super) mod data;
 
 use std::cell::Cell;

@@ -108,6 +108,8 @@ pub enum DataOperation<'a> {
         database: &'a str,
         definitions: &'a [&'a Definition],
     },
+    /// Creates objects with the engine's batch calls. After a failure, any of them may exist.
+    DefineBatch(&'a [&'a Definition]),
     /// Creates a database with the replicas, the region groups and the options of a declaration.
     CreateAsDeclared(&'a DatabaseDefinition, &'a DatabaseSpec),
     DropExtras {
@@ -156,6 +158,7 @@ impl DataOperation<'_> {
                     _ => return None,
                 }
             }
+            Self::DefineBatch(_) => return None,
             Self::Files(task) => return Some(engine.cluster_files()?.instructions(task)),
             Self::ListPartitions(id) => return Some(vec![engine.partition_files()?.list(id)]),
             Self::ReadCheckpoints => return Some(vec![engine.partition_files()?.checkpoints()]),

@@ -244,3 +244,24 @@ fn password_of_a_declared_user_needs_no_attention() {
     assert!(password.needs_attention(&["other".to_owned()].into()));
     assert!(!password.needs_attention(&["reader".to_owned()].into()), "{password:?}");
 }
+
+/// A series that a batch call cannot describe keeps its statement.
+#[test]
+fn batch_calls_cover_the_recorded_series() {
+    let calls = Iotdb.batch_calls().unwrap();
+    let mut text = String::new();
+
+    for database in read("backup-2.0.12", |answers| Iotdb.definitions(answers)).databases {
+        let all = Vec::from_iter(&database.definitions);
+        for (position, definition) in all.iter().enumerate() {
+            if !definition.key.starts_with("series ") {
+                continue;
+            }
+            let covered = &all[position..][..calls.covers(&all[position..])];
+            let messages = calls.create(7, covered).unwrap().concat();
+            writeln!(text, "{}: {} {}", definition.key, covered.len(), messages.escape_ascii())
+                .unwrap();
+        }
+    }
+    golden_file::assert_matches("tests/pure/golden/backup-iotdb-batch-calls.txt", &text);
+}

@@ -15,6 +15,7 @@ use db_engine::statement::{Answer, Mode, Statement};
 use futures_util::future::try_join_all;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::batch;
 use crate::backup::request::{DataOperation, DataRequest, DataResponse, MemberHandle};
 use crate::backup::worker::{self, WorkerCommand};
 use crate::k8s::object::ObjectKey;
@@ -365,6 +366,17 @@ async fn operate(
     let (engine, logins) = (engine(scope)?, logins(api, scope).await?);
     let mut members = transports(api, scope).await?;
     members.retain(|transport| transport.name() == member.pod.name);
+
+    if let DataOperation::DefineBatch(objects) = operation {
+        let calls = engine.batch_calls().ok_or(DataAccessError::UnsupportedOperation)?;
+        let transport = members.first().ok_or(DataAccessError::MemberNotReady)?;
+        let (_, login) = logins.in_order().first().copied().ok_or(DataAccessError::NoLogin)?;
+        return Ok(match batch::create(api, scope, transport, login, calls, objects).await {
+            Ok(()) => DataResponse::Operate(Vec::new()),
+            Err(error) => DataResponse::Unprocessed(logins.redact_error(error.to_string())),
+        });
+    }
+
     let (mut session, mut printed) = (None, Vec::new());
     let id = member.identity.as_ref().map(|identity| identity.id);
     let instructions = operation.instructions(engine, id, &password::generate()?);

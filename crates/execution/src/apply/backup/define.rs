@@ -4,6 +4,7 @@
 //! restore. Any other definition, such as a view, a constraint or a privilege, is only reported as
 //! missing.
 
+use db_engine::backup::batch_calls::BatchCalls;
 use db_engine::backup::{Definition, Definitions, RestoreStage};
 use db_engine::cluster::DatabaseSpec;
 use tsinfra_model::backup::request::{DataOperation, DataResponse, MemberHandle};
@@ -16,6 +17,9 @@ use crate::apply::outcome::StepOutcome;
 
 /// The number of statements between two checks of the lock.
 const DEFINITIONS_PER_REQUEST: usize = 200;
+
+/// The most objects in one batch. IoTDB creates them in a few seconds.
+const OBJECTS_PER_BATCH: usize = 10_000;
 
 /// The definitions that one database lacks.
 struct Missing<'a> {
@@ -53,7 +57,7 @@ pub(super) async fn define(
     let mut not_restored = Vec::new();
     for missing in &mut all {
         let failures = if missing.is_required(stage) { &mut gaps } else { &mut not_restored };
-        failures.extend(missing.create(run, member, restore.part.is_some()).await?);
+        failures.extend(missing.create(run, member, restore).await?);
     }
     let live = restore.live_definitions(run).await?;
     for missing in all.iter().filter(|missing| !is_existing || missing.database.is_none()) {
@@ -149,33 +153,129 @@ impl<'a> Missing<'a> {
         &mut self,
         run: TaskRun<'_>,
         member: &MemberHandle,
-        has_clients: bool,
+        restore: &RestoreProgress,
     ) -> Result<Vec<String>, StepOutcome> {
-        let (mut done, mut reasons) = (0, Vec::new());
+        let pending = std::mem::take(&mut self.definitions);
+        let CreationOrder { first, batched, mut last } =
+            CreationOrder::new(&pending, run.engine()?.batch_calls());
+
+        let has_clients = restore.part.is_some();
+        let mut rejections = self.send_statements(run, member, &first, has_clients, "").await?;
+        if rejections.has_no_database {
+            return Ok(rejections.reasons);
+        }
+
+        let mut cause = String::new();
+        if let Some(why) = self.send_batches(run, member, &batched).await? {
+            // A statement for each object is slow, but shows which ones the database rejects.
+            let live = restore.live_definitions(run).await?;
+            let unsure = Self { database: self.database, definitions: batched.concat() };
+            last.splice(..0, unsure.absent_from(&live));
+            cause = format!(" (one at a time, because a batch has failed: {why})");
+        }
+
+        let later = self.send_statements(run, member, &last, has_clients, &cause).await?;
+        rejections.reasons.extend(later.reasons);
+        Ok(rejections.reasons)
+    }
+
+    fn activity(&self, done: usize, total: usize) -> String {
         let subject = self.database.unwrap_or("users and other global objects");
-        // One request has one random password, and each user needs a different one.
-        let size = if self.database.is_some() { DEFINITIONS_PER_REQUEST } else { 1 };
-        while let Some(definitions) = self.definitions[done..].chunks(size).next() {
-            let total = self.definitions.len();
-            let what = format!("creating the definitions of {subject}: {done} of {total}");
-            let operation =
-                DataOperation::Define { database: self.database.unwrap_or_default(), definitions };
-            match databases::operate(run, &what, member, operation).await? {
-                DataResponse::Rejected { at, why } => {
-                    done += at;
-                    let rejected = self.definitions.remove(done);
-                    reasons.push(format!("{}: {why}", self.name(rejected)));
-                    if rejected.key == Definition::DATABASE {
-                        // A client may have created a database with this name.
-                        if has_clients {
-                            return Err(failed(why));
-                        }
-                        self.definitions.truncate(done);
-                    }
-                }
-                _ => done += definitions.len(),
+        format!("creating the definitions of {subject}: {done} of {total}")
+    }
+
+    /// Returns the reason if a batch fails.
+    async fn send_batches(
+        &mut self,
+        run: TaskRun<'_>,
+        member: &MemberHandle,
+        objects: &[&[&'a Definition]],
+    ) -> Result<Option<String>, StepOutcome> {
+        for (number, batch) in objects.chunks(OBJECTS_PER_BATCH).enumerate() {
+            let what = self.activity(number * OBJECTS_PER_BATCH, objects.len());
+            let definitions = batch.concat();
+
+            let operation = DataOperation::DefineBatch(&definitions);
+            match databases::operate(run, &what, member, operation).await {
+                Ok(_) => self.definitions.extend(definitions),
+                Err(RowError::Unprocessed(why)) => return Ok(Some(why)),
+                Err(RowError::Fatal(outcome)) => return Err(outcome),
             }
         }
-        Ok(reasons)
+        Ok(None)
+    }
+
+    async fn send_statements(
+        &mut self,
+        run: TaskRun<'_>,
+        member: &MemberHandle,
+        all: &[&'a Definition],
+        has_clients: bool,
+        remark: &str,
+    ) -> Result<Rejections, StepOutcome> {
+        let (mut done, mut rejections) = (0, Rejections::default());
+        // One request has one random password, and each user needs a different one.
+        let size = if self.database.is_some() { DEFINITIONS_PER_REQUEST } else { 1 };
+
+        while let Some(definitions) = all[done..].chunks(size).next() {
+            let what = self.activity(done, all.len()) + remark;
+            let operation =
+                DataOperation::Define { database: self.database.unwrap_or_default(), definitions };
+
+            let response = databases::operate(run, &what, member, operation).await?;
+            let DataResponse::Rejected { at, why } = response else {
+                self.definitions.extend(definitions);
+                done += definitions.len();
+                continue;
+            };
+            self.definitions.extend(&definitions[..at]);
+            rejections.reasons.push(format!("{}: {why}", self.name(definitions[at])));
+            done += at + 1;
+
+            if definitions[at].key == Definition::DATABASE {
+                // A client may have created a database with this name.
+                if has_clients {
+                    return Err(failed(why));
+                }
+                rejections.has_no_database = true;
+                break;
+            }
+        }
+        Ok(rejections)
+    }
+}
+
+#[derive(Default)]
+struct Rejections {
+    reasons: Vec<String>,
+    /// True if the database itself was rejected.
+    has_no_database: bool,
+}
+
+/// Definitions in the order of their creation.
+#[derive(Default)]
+struct CreationOrder<'list, 'a> {
+    first: Vec<&'a Definition>,
+    /// The definitions of each object that a batch can create.
+    batched: Vec<&'list [&'a Definition]>,
+    last: Vec<&'a Definition>,
+}
+
+impl<'list, 'a> CreationOrder<'list, 'a> {
+    fn new(mut rest: &'list [&'a Definition], calls: Option<&dyn BatchCalls>) -> Self {
+        let mut order = Self::default();
+
+        while let Some(&next) = rest.first() {
+            let covered = calls.map_or(0, |calls| calls.covers(rest));
+            if covered > 0 {
+                order.batched.push(&rest[..covered]);
+            } else if order.batched.is_empty() {
+                order.first.push(next);
+            } else {
+                order.last.push(next);
+            }
+            rest = &rest[covered.max(1)..];
+        }
+        order
     }
 }

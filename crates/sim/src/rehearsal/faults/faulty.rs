@@ -540,9 +540,9 @@ fn describe_data_request(request: &DataRequest<'_>) -> Option<String> {
                 DataOperation::HashExport(..) => "hash the export",
                 DataOperation::Import(..) => "import",
                 DataOperation::FindFiles(..) => "find data files",
-                DataOperation::Define { .. } | DataOperation::CreateAsDeclared(..) => {
-                    "create definitions"
-                }
+                DataOperation::Define { .. }
+                | DataOperation::DefineBatch(_)
+                | DataOperation::CreateAsDeclared(..) => "create definitions",
                 DataOperation::DropExtras { .. } => "drop extra tables",
                 DataOperation::DeleteRows(..) => "delete rows",
                 DataOperation::Drop(_) => "drop a database",

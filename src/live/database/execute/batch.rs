@@ -1,0 +1,94 @@
+//! Sends an engine's batch calls to a member's native port.
+
+use std::time::Duration;
+
+use db_engine::backup::Definition;
+use db_engine::backup::batch_calls::{BatchCallError, BatchCalls};
+use hyper_util::rt::TokioIo;
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::time::timeout;
+
+use crate::live::client::request::ApiClient;
+use crate::live::database::errors::{ConnectionError, QueryError, RESPONSE_BYTES_MAX};
+use crate::live::database::login::DatabaseCredentials;
+use crate::live::database::transport::Transport;
+use crate::observed::DatabaseScope;
+
+/// The first call also creates the database's schema regions.
+const CALL_TIMEOUT: Duration = Duration::from_secs(300);
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum BatchError {
+    #[error(transparent)]
+    Query(#[from] QueryError),
+    #[error(transparent)]
+    Connection(#[from] ConnectionError),
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
+    #[error(transparent)]
+    Call(#[from] BatchCallError),
+    #[error("no response within {}s", CALL_TIMEOUT.as_secs())]
+    Timeout,
+}
+
+/// Creates objects in one session, which ends with its connection.
+pub(super) async fn create(
+    api: &ApiClient,
+    scope: &DatabaseScope,
+    member: &Transport,
+    login: &DatabaseCredentials,
+    calls: &dyn BatchCalls,
+    objects: &[&Definition],
+) -> Result<(), BatchError> {
+    let native = DatabaseScope { port: calls.port(), ..scope.clone() };
+    let opened = timeout(CALL_TIMEOUT, member.open(api, &native)).await;
+    let mut channel = opened.map_err(|_| BatchError::Timeout)??;
+    let mut stream = TokioIo::new(channel.next_stream().await?.stream);
+
+    let response = call(&mut stream, &calls.log_in(&login.user, &login.password)?).await?;
+    let session = calls.session(&response)?;
+
+    for message in calls.create(session, objects)? {
+        calls.check(&call(&mut stream, &message).await?)?;
+    }
+    Ok(())
+}
+
+async fn call(
+    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+    message: &[u8],
+) -> Result<Vec<u8>, BatchError> {
+    let exchange = async {
+        let length = u32::try_from(message.len()).map_err(std::io::Error::other)?;
+        stream.write_all(&[&length.to_be_bytes(), message].concat()).await?;
+        stream.flush().await?;
+
+        let length = stream.read_u32().await? as usize;
+        if length > RESPONSE_BYTES_MAX {
+            return Err(ConnectionError::ResponseTooLarge.into());
+        }
+        let mut response = vec![0; length];
+        stream.read_exact(&mut response).await?;
+        Ok(response)
+    };
+    timeout(CALL_TIMEOUT, exchange).await.map_err(|_| BatchError::Timeout)?
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn frames_messages_and_limits_responses() {
+        let (mut ours, mut theirs) = tokio::io::duplex(1024);
+        theirs.write_all(b"\0\0\0\x02okHTTP/1.1 400").await.expect("written");
+
+        assert_eq!(call(&mut ours, b"first").await.expect("a response"), b"ok");
+        let error = call(&mut ours, b"2").await.expect_err("another protocol").to_string();
+        assert!(error.contains("exceeds"), "{error}");
+
+        let mut sent = [0; 14];
+        theirs.read_exact(&mut sent).await.expect("read");
+        assert_eq!(&sent, b"\0\0\0\x05first\0\0\0\x012");
+    }
+}
