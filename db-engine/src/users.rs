@@ -130,6 +130,16 @@ pub trait UserManagement: Sync {
         Ok(())
     }
 
+    /// Checks that tsinfra can read the users of this release.
+    fn check_release(&self, _version: &str) -> Result<(), Unsupported> {
+        Ok(())
+    }
+
+    /// The doubt about the users of this release, without its full stop.
+    fn release_warning(&self, _version: &str) -> Option<String> {
+        None
+    }
+
     /// Checks that this release can grant access to a database with this name.
     fn check_database(&self, _database: &str, _version: &str) -> Result<(), Unsupported> {
         Ok(())

@@ -235,3 +235,30 @@ fn kwdb_warns_about_other_wal_levels() {
     site.cluster()["kaiwudb"]["settings"] = json!({ "ts.wal.wal_level": 2 });
     assert!(!site.run("plan", 0, "No changes").contains("wal_level"));
 }
+
+#[test]
+fn users_need_a_release_that_lists_their_privileges() {
+    for (engine, version, database, code, expected) in [
+        ("iotdb", "1.3.1", "root.a", 1, "to 1.3.2 or later"),
+        ("iotdb", "2.0.1", "root.a", 0, "is valid"),
+        ("iotdb", "2.0.1", "meters", 1, "no privileges in the table model"),
+        ("iotdb", "2.0.3", "root.a", 1, "to 2.0.4 or later"),
+        ("iotdb", "2.0.4", "meters", 0, "is valid"),
+        ("tdengine", "3.4.1.0", "meters", 1, "a different privilege system"),
+    ] {
+        let mut site = Site::new(engine, version);
+        // The vendor's default TDengine image enforces no privileges on any release.
+        site.cluster()["image"] = json!({ "repository": "registry.example/database" });
+        site.cluster()["user"] =
+            json!({ "ingest": { "credentials": { "secret": "login" }, "read": [database] } });
+        site.run("validate", code, expected);
+    }
+}
+
+#[test]
+fn tdengine_3_4_2_needs_an_upgrade_in_two_steps() {
+    let mut site = Site::new("tdengine", "3.3.6.13");
+    site.apply();
+    site.cluster()["version"] = json!("3.4.2.2");
+    site.run("plan", 4, "only from 3.3.7 or later");
+}

@@ -320,17 +320,23 @@ fn waiting(stage: &dyn TestEnv, transcript: &mut Transcript<'_>) {
         (
             "an image that does not exist",
             stack.replacen("version = \"2.0.5\"", stuck, 1),
-            "ImagePullBackOff",
+            "ImagePull",
+            "The registry does not have that image",
         ),
-        ("more CPUs than any node has", large, "db-config-0 is unschedulable: 0/"),
+        (
+            "more CPUs than any node has",
+            large,
+            "db-config-0 is unschedulable: 0/",
+            "timed out: not done after 6s",
+        ),
     ];
-    for (what, stack, why) in cases {
+    for (what, stack, why, end) in cases {
         transcript.remark(what);
         stage.write("stack.toml", &stack);
         let run = stage.tsinfra(&["apply", "--auto-approve"]);
         assert_eq!(run.code, Some(5), "{}", run.text);
         assert!(run.text.contains(why), "{}", run.text);
-        assert!(run.text.contains("timed out: not done after 6s"), "{}", run.text);
+        assert!(run.text.contains(end), "{}", run.text);
         assert!(stage.tsinfra(&["status"]).text.contains(why.split(": ").last().unwrap_or(why)));
         transcript.run(&["destroy", "--auto-approve"]);
     }

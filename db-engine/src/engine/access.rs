@@ -24,6 +24,11 @@ pub trait ClientAccess {
         None
     }
 
+    /// What to enter at the client's prompts for that trust store, if the client has any.
+    fn trust_store_prompts(&self, _version: &str, _dir: &str) -> Option<String> {
+        None
+    }
+
     /// What a client must change to use a protocol if it cannot resolve the members' DNS names, in
     /// full sentences.
     fn outside_advice(&self, _: ClientProtocol) -> Option<&'static str> {
@@ -34,6 +39,7 @@ pub trait ClientAccess {
 /// The address and login for a connection command. Each string is a valid shell word.
 #[derive(Clone, Copy, Debug)]
 pub struct ClientEndpoint<'a> {
+    pub version: &'a str,
     pub host: &'a str,
     pub port: u16,
     pub user: &'a str,

@@ -50,6 +50,11 @@ pub trait Releases {
         None
     }
 
+    /// Returns a release with a published image, for a user whose `version` has none.
+    fn earlier_release(&self, _version: &str) -> Option<&'static str> {
+        None
+    }
+
     /// Normalizes a version that the user may have written as an image tag.
     fn normalize_version<'v>(&self, version: &'v str) -> &'v str {
         version

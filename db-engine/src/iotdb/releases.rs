@@ -57,6 +57,11 @@ pub struct IotdbRelease {
     /// The first releases are inferred from pull requests 14965, 14969 and 15713. If in doubt, a
     /// row has `false`.
     pub sends_memory_size: bool,
+    /// Whether tsinfra can read the result of `LIST PRIVILEGES` in each of the release's dialects.
+    pub lists_privileges: bool,
+    pub has_table_privileges: bool,
+    /// Whether `start-cli.sh` prompts for the trust store. Such a release may reject `-ts` and `-tpw`.
+    pub prompts_for_trust_store: bool,
 }
 
 /// IoTDB 1.3.0, the oldest known release: earlier ones have no `dn_seed_config_node`
@@ -80,10 +85,16 @@ pub(super) const V1_3_0: IotdbRelease = IotdbRelease {
     loads_from_data_dir: true,
     loses_devices_with_dropped_columns: false,
     sends_memory_size: false,
+    lists_privileges: false,
+    has_table_privileges: false,
+    prompts_for_trust_store: false,
 };
 
 /// IoTDB 1.3.1 adds `SHOW CLUSTERID` (pull request 11702).
 const V1_3_1: IotdbRelease = IotdbRelease { since: "1.3.1", has_cluster_id: true, ..V1_3_0 };
+
+/// IoTDB 1.3.2 (inferred) renames the upper-case columns of `LIST PRIVILEGES` (commit 7bbd83d404).
+const V1_3_2: IotdbRelease = IotdbRelease { since: "1.3.2", lists_privileges: true, ..V1_3_1 };
 
 /// IoTDB 1.3.3 merges the configuration files (pull request 12570), adds TTL rules for devices
 /// (12122), and has the fixes for consistent region migrations (12438 and 12448).
@@ -92,7 +103,7 @@ const V1_3_3: IotdbRelease = IotdbRelease {
     has_single_config_file: true,
     migrates_regions: true,
     has_ttl_rules: true,
-    ..V1_3_1
+    ..V1_3_2
 };
 
 /// IoTDB 1.3.4 removes members by SQL (`RELEASE_NOTES.md`; pull request 14854).
@@ -114,20 +125,30 @@ const V2_0_0: IotdbRelease =
     IotdbRelease { since: "2.0", has_tables: true, reloads_settings: true, ..V1_3_3 };
 
 /// IoTDB 2.0.2 removes members by SQL and migrates table regions in the table dialect (release
-/// notes; recorded with 2.0.7).
+/// notes; recorded with 2.0.7). It adds table privileges, but its REST service cannot list them.
 const V2_0_2: IotdbRelease = IotdbRelease {
     since: "2.0.2",
     removes_members: true,
     migrates_in_table_dialect: true,
+    has_table_privileges: true,
+    lists_privileges: false,
     ..V2_0_0
 };
 
+/// IoTDB 2.0.4 accepts `LIST PRIVILEGES` on the table endpoint (commit 3d5f660613).
+const V2_0_4: IotdbRelease = IotdbRelease { since: "2.0.4", lists_privileges: true, ..V2_0_2 };
+
 /// IoTDB 2.0.5 is the first 2.0 release after pull request 15713.
-const V2_0_5: IotdbRelease = IotdbRelease { since: "2.0.5", sends_memory_size: true, ..V2_0_2 };
+const V2_0_5: IotdbRelease = IotdbRelease { since: "2.0.5", sends_memory_size: true, ..V2_0_4 };
 
 /// IoTDB 2.0.7 binds the client port to `dn_rpc_address` (pull request 16717, listed in the 2.0.7
-/// release notes).
-const V2_0_7: IotdbRelease = IotdbRelease { since: "2.0.7", binds_rpc_address: true, ..V2_0_5 };
+/// release notes). Its client prompts for the trust store (16676), and that of 2.0.6 does not.
+const V2_0_7: IotdbRelease = IotdbRelease {
+    since: "2.0.7",
+    binds_rpc_address: true,
+    prompts_for_trust_store: true,
+    ..V2_0_5
+};
 
 /// IoTDB 2.0.10 has no login cache in its REST service (pull request 17321). The lost devices were
 /// seen with 2.0.12, and `LoadTsFileTableSchemaCache` had the same code before 2.0.10.
@@ -152,9 +173,9 @@ const V2_0_11: IotdbRelease = IotdbRelease {
 };
 
 /// The IoTDB releases that changed a behaviour that tsinfra depends on, oldest first.
-pub const TABLE: [IotdbRelease; 12] = [
-    V1_3_0, V1_3_1, V1_3_3, V1_3_4, V1_3_5, V1_3_8, V2_0_0, V2_0_2, V2_0_5, V2_0_7, V2_0_10,
-    V2_0_11,
+pub const TABLE: [IotdbRelease; 14] = [
+    V1_3_0, V1_3_1, V1_3_2, V1_3_3, V1_3_4, V1_3_5, V1_3_8, V2_0_0, V2_0_2, V2_0_4, V2_0_5, V2_0_7,
+    V2_0_10, V2_0_11,
 ];
 
 /// Returns the features of an IoTDB version. A version that is too old or unparsable gets the
@@ -178,6 +199,12 @@ pub(super) fn next_with(version: &str, feature: impl Fn(&IotdbRelease) -> bool) 
 impl Releases for Iotdb {
     fn normalize_version<'v>(&self, version: &'v str) -> &'v str {
         version.strip_suffix("-standalone").unwrap_or(version)
+    }
+
+    fn earlier_release(&self, version: &str) -> Option<&'static str> {
+        let is_earlier = |row: &IotdbRelease| version_numbers(row.since) < version_numbers(version);
+        // The other rows stand for a whole series, or are inferred.
+        [V2_0_5, V2_0_7, V2_0_10, V2_0_11].into_iter().rfind(is_earlier).map(|row| row.since)
     }
 
     fn check_release(&self, version: &str) -> Result<(), Unsupported> {

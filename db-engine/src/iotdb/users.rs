@@ -27,9 +27,32 @@ impl UserManagement for IotdbUsers {
         }
     }
 
-    fn check_database(&self, database: &str, version: &str) -> Result<(), Unsupported> {
-        if is_tree_model(database) || releases::for_version(version).has_tables {
+    fn check_release(&self, version: &str) -> Result<(), Unsupported> {
+        if releases::for_version(version).lists_privileges {
             return Ok(());
+        }
+        let next = releases::next_with(version, |row| row.lists_privileges);
+        Err(Unsupported::new(
+            format!("tsinfra cannot read the privileges of users in IoTDB {version}"),
+            format!(
+                "set `version` to {next} or later, or remove the users and create them with SQL"
+            ),
+        ))
+    }
+
+    fn check_database(&self, database: &str, version: &str) -> Result<(), Unsupported> {
+        let release = releases::for_version(version);
+        if is_tree_model(database) || release.has_table_privileges {
+            return Ok(());
+        }
+        if release.has_tables {
+            let next = releases::next_with(version, |row| {
+                row.lists_privileges && row.has_table_privileges
+            });
+            return Err(Unsupported::new(
+                format!("IoTDB {version} has no privileges in the table model"),
+                format!("set `version` to {next} or later"),
+            ));
         }
         Err(Unsupported::new(
             format!("IoTDB {version} has no table model"),

@@ -11,7 +11,7 @@
 
 use crate::cluster::version_numbers;
 use crate::database_change::DatabaseChange;
-use crate::engine::{DowngradeSupport, Releases, Topology, UpgradeError};
+use crate::engine::{DowngradeSupport, Releases, Topology, Unsupported, UpgradeError};
 use crate::tdengine::{Tdengine, streams};
 
 /// The behaviour of a range of TDengine releases, from version `since` up to the next entry in the
@@ -27,13 +27,16 @@ pub struct TdengineRelease {
     /// Whether tsinfra sets `forceReadConfig`, without which a dnode keeps the local settings of
     /// its first start.
     pub forces_read_config: bool,
+    /// Whether the privileges on a database are `READ` and `WRITE`, which are the ones that tsinfra
+    /// manages.
+    pub has_simple_privileges: bool,
 }
 
 const OLD_IMAGE: &str = "docker.io/tdengine/tdengine";
 const NEW_IMAGE: &str = "docker.io/tdengine/tsdb";
 
 /// The TDengine releases in which behaviour changed, oldest first.
-pub(super) const RELEASES: [TdengineRelease; 4] = [
+pub(super) const RELEASES: [TdengineRelease; 5] = [
     // Up to 3.1.0.3, `ins_vnodes` lacks `start_time` and `restored`, which show that a restart is
     // complete (`source/common/src/systable.c` at the tags ver-3.1.0.3 and ver-3.1.1.0). These
     // releases ignore `forceReadConfig`.
@@ -42,6 +45,7 @@ pub(super) const RELEASES: [TdengineRelease; 4] = [
         repository: OLD_IMAGE,
         stores_global_settings: false,
         forces_read_config: true,
+        has_simple_privileges: true,
     },
     // Settings are persisted (`docs/en/27-train-faq/index.md` at 80e229ce).
     TdengineRelease {
@@ -49,6 +53,7 @@ pub(super) const RELEASES: [TdengineRelease; 4] = [
         repository: OLD_IMAGE,
         stores_global_settings: true,
         forces_read_config: true,
+        has_simple_privileges: true,
     },
     // The image is renamed (pull request 32346). The old name ends at 3.3.6.13 (pull request
     // 35368).
@@ -57,6 +62,17 @@ pub(super) const RELEASES: [TdengineRelease; 4] = [
         repository: NEW_IMAGE,
         stores_global_settings: true,
         forces_read_config: true,
+        has_simple_privileges: true,
+    },
+    // Roles and privileges on single objects replace `READ` and `WRITE`. `ins_user_privileges` has
+    // `priv_type` instead of `privilege` (`docs/en/05-tdengine-sql/09-system-info/01-meta.md` at
+    // 0c78dcd1).
+    TdengineRelease {
+        since: "3.4.0.0",
+        repository: NEW_IMAGE,
+        stores_global_settings: true,
+        forces_read_config: true,
+        has_simple_privileges: false,
     },
     // `forceReadConfig` is removed (`docs/en/28-releases/03-notes/3.4.1.0.md` at 314f63cb).
     TdengineRelease {
@@ -64,6 +80,7 @@ pub(super) const RELEASES: [TdengineRelease; 4] = [
         repository: NEW_IMAGE,
         stores_global_settings: true,
         forces_read_config: false,
+        has_simple_privileges: false,
     },
 ];
 
@@ -101,7 +118,22 @@ impl Releases for Tdengine {
         to: &str,
         topology: Option<&Topology>,
     ) -> Result<(), UpgradeError> {
+        // `docs/en/17-release-history/01-notes/3.4.2.2.md` at 63737d74 lists the supported sources.
+        if is_at_least(to, "3.4.2.0") && !is_at_least(from, "3.3.7.0") {
+            return Err(UpgradeError::Impossible(Unsupported::new(
+                format!(
+                    "TDengine {to} supports a direct upgrade only from 3.3.7 or later, and not from {from}"
+                ),
+                format!("set `version` to {NEWEST}, and apply. Then upgrade to {to}"),
+            )));
+        }
         streams::check_upgrade(from, to, topology)
+    }
+
+    fn earlier_release(&self, version: &str) -> Option<&'static str> {
+        [NEWEST, DEFAULT]
+            .into_iter()
+            .find(|known| version_numbers(known) < version_numbers(version))
     }
 
     fn upgrade_preparation(&self, to: &str, topology: &Topology) -> Vec<DatabaseChange> {

@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 
 use super::backup::sql::{self, identifier};
 use super::moves::COMMUNITY;
+use super::releases;
 use crate::backup::{Answers, QueryResult};
-use crate::statement::{SqlDialect, Statement};
+use crate::statement::{Answer, SqlDialect, Statement};
 use crate::unsupported::Unsupported;
 use crate::users::{
     DatabaseAccess, DatabaseUsers, GrantExtent, GrantTarget, UserManagement, UserPrivilege,
@@ -38,6 +39,27 @@ impl UserManagement for TdengineUsers {
         ))
     }
 
+    fn release_warning(&self, version: &str) -> Option<String> {
+        (!releases::for_version(version).has_simple_privileges).then(|| {
+            format!(
+                "tsinfra's statements for users follow the vendor's manual, but have never run on \
+                 TDengine {version}. On that release, tsinfra neither reads nor changes privileges"
+            )
+        })
+    }
+
+    fn check_database(&self, _: &str, version: &str) -> Result<(), Unsupported> {
+        if releases::for_version(version).has_simple_privileges {
+            return Ok(());
+        }
+        Err(Unsupported::new(
+            format!(
+                "TDengine {version} has a different privilege system, which tsinfra does not manage"
+            ),
+            "remove `read` and `write`, and grant the privileges with SQL. tsinfra leaves them unchanged",
+        ))
+    }
+
     fn read(&self, answers: &Answers, names: &BTreeSet<&str>) -> QueryResult<DatabaseUsers> {
         let listed = Vec::from_iter(names.iter().map(|name| sql::literal(name))).join(", ");
         let accounts = Statement::read(format!(
@@ -52,6 +74,10 @@ impl UserManagement for TdengineUsers {
         for [name] in answers.table(&accounts)?.texts(["name"])? {
             users.accounts.entry(name).or_default();
         }
+        if is_rejected_by_release(answers, &privileges)? {
+            return Ok(users);
+        }
+
         let columns = ["user_name", "privilege", "db_name", "table_name"];
         for [user, privilege, object, table] in answers.table(&privileges)?.texts(columns)? {
             let target = match privilege.as_str() {
@@ -108,4 +134,16 @@ impl UserManagement for TdengineUsers {
 
 fn all_tables(database: &str) -> GrantTarget {
     GrantTarget::object(format!("{}.*", identifier(database)))
+}
+
+/// True if the query of the privileges has failed because the release has different ones. Those
+/// releases call the column `priv_type`.
+fn is_rejected_by_release(answers: &Answers, query: &Statement) -> QueryResult<bool> {
+    if !matches!(answers.answer(query)?, Answer::Refused { .. }) {
+        return Ok(false);
+    }
+
+    let probe =
+        Statement::read("SELECT priv_type FROM information_schema.ins_user_privileges LIMIT 1");
+    Ok(!matches!(answers.answer(&probe)?, Answer::Refused { .. }))
 }

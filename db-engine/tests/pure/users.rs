@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use db_engine::backup::Answers;
+use db_engine::backup::{Answers, Unanswered};
 use db_engine::cluster::{EngineKind, KaiwudbVariant};
 use db_engine::drivers::driver;
 use db_engine::statement::{Answer, ResultTable, Statement};
@@ -66,4 +66,31 @@ fn kwdb_grants_a_privilege_that_one_of_two_tables_lacks() {
 #[test]
 fn tdengine_users_without_access_need_no_change() {
     assert_eq!(corrections(EngineKind::Tdengine, None), [""; 0]);
+}
+
+/// No release has both columns. If it has neither, the first rejection has a different cause.
+#[test]
+fn tdengine_with_other_privileges_still_lists_its_users() {
+    let engine = driver(EngineKind::Tdengine).info().users.unwrap();
+    let read = |rejected: &[&str]| {
+        let mut answers = Answers::default();
+        loop {
+            let queries = match engine.read(&answers, &BTreeSet::from(["ingest"])) {
+                Err(Unanswered::Queries(queries)) => queries,
+                result => return result.map(|users| users.accounts.len()).ok(),
+            };
+            for query in queries {
+                let answer = if rejected.iter().any(|column| query.text.contains(column)) {
+                    Answer::Refused { code: 0x2602, message: "Invalid column name".to_owned() }
+                } else {
+                    let (columns, rows) = (vec!["name".to_owned()], vec![vec!["ingest".into()]]);
+                    Answer::ResultTable(ResultTable { columns, rows })
+                };
+                answers.0.insert(query, answer);
+            }
+        }
+    };
+
+    assert_eq!(read(&[" privilege,"]), Some(1));
+    assert_eq!(read(&[" privilege,", "priv_type"]), None);
 }

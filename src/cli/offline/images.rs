@@ -1,6 +1,7 @@
 //! `tsinfra images`: lists the container images of a stack, and checks that they exist.
 
 use clap::Args;
+use db_engine::drivers::driver;
 use serde_json::{Value, json};
 
 use crate::cli::command_env::CommandEnv;
@@ -8,6 +9,7 @@ use crate::cli::exit::{CommandError, Exit};
 use crate::cli::input::modules;
 use crate::cli::options::StackArgument;
 use crate::desired::pod::images;
+use crate::stack::Stack;
 use crate::wording::{escape_untrusted, truncate};
 
 pub(crate) const EXAMPLES: &str = "\
@@ -40,7 +42,8 @@ pub(crate) struct ImagesOptions {
 
 /// Prints the images of a stack.
 pub(crate) fn run(options: &ImagesOptions, env: &CommandEnv) -> Result<Exit, CommandError> {
-    let all = images::of_stack(&env.read_stack(&options.stack.stack)?.stack);
+    let stack = env.read_stack(&options.stack.stack)?.stack;
+    let all = images::of_stack(&stack);
     let names: Vec<&str> = all.keys().map(String::as_str).collect();
     let results = if options.check {
         modules::images::exist(&names).map_err(CommandError::without_help)?
@@ -65,6 +68,9 @@ pub(crate) fn run(options: &ImagesOptions, env: &CommandEnv) -> Result<Exit, Com
             let status = status.map(|status| format!("{status:<9}")).unwrap_or_default();
             let reason = reason.map(|reason| format!(": {reason}")).unwrap_or_default();
             env.screen.line(&escape_untrusted(&format!("{status}{name}{reason}")));
+            if matches!(results.get(index), Some(Ok(false))) {
+                earlier_releases(&stack, name).iter().for_each(|advice| env.screen.note(advice));
+            }
         }
     }
     if options.json {
@@ -77,4 +83,25 @@ pub(crate) fn run(options: &ImagesOptions, env: &CommandEnv) -> Result<Exit, Com
     } else {
         Exit::Success
     })
+}
+
+/// Suggests an earlier `version` for each cluster whose own image is the missing one.
+fn earlier_releases(stack: &Stack, missing: &str) -> Vec<String> {
+    let mut advice = Vec::new();
+
+    for cluster in stack.clusters.values() {
+        let has_tag =
+            missing.rsplit(':').next().is_some_and(|tag| tag.starts_with(&cluster.version));
+        if let Some(earlier) = driver(cluster.engine).earlier_release(&cluster.version)
+            && has_tag
+        {
+            advice.push(format!(
+                "The registry has no image of {} {}. For a new cluster, try `version = \"{earlier}\"` in [{}].",
+                cluster.engine.title(),
+                cluster.version,
+                stack.cluster_address(&cluster.name)
+            ));
+        }
+    }
+    advice
 }

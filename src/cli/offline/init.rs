@@ -179,7 +179,8 @@ pub(crate) fn run(options: &InitOptions, env: &CommandEnv) -> Result<Exit, Comma
         return Ok(Exit::Success);
     }
     create(&options.file, &text)?;
-    screen.line(&format!("Created {file}. To preview it, run: tsinfra plan {file} --sandbox"));
+    let flag = if target.sandbox { " --sandbox" } else { "" };
+    screen.line(&format!("Created {file}. To preview it, run: tsinfra plan {file}{flag}"));
     Ok(Exit::Success)
 }
 

@@ -273,7 +273,7 @@ fn missing_image_is_reported_and_revertible() {
     let outcome = run(&world, &plan(&world, &bad));
     let ends: Vec<&StepOutcome> = outcome.failed.values().collect();
     let [StepOutcome::PodNotStarted(why)] = ends.as_slice() else { panic!("{ends:#?}") };
-    assert!(why.contains("alpha-config-2") && why.contains("ImagePullBackOff"), "{why}");
+    assert!(why.contains("alpha-config-2") && why.contains("does not have that image"), "{why}");
     let revert = plan(&world, &good);
     assert!(
         revert.steps.contains_key(&id("delete/Pod/tsdb/alpha-config-2")),

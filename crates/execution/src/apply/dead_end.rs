@@ -34,6 +34,9 @@ const EXPANSION_PATIENCE: Duration = Duration::from_secs(600);
 /// How long an image pull may fail. The kubelet tries four times in this period.
 const PULL_PATIENCE: Duration = Duration::from_secs(120);
 
+/// How containerd and CRI-O report that a registry has no image with a tag. No retry changes that.
+const MISSING_TAG: [&str; 2] = [": not found", "manifest unknown"];
+
 /// The timeout for one pod with the default `ready_within`, including its join. A longer timeout
 /// extends the limits above by the excess, for example for nodes that are provisioned slowly.
 const USUAL_POD_TIMEOUT: Duration = Duration::from_secs(1200);
@@ -131,7 +134,16 @@ impl DeadEnd {
             | PodState::LostReadiness
             | PodState::ContainerBlocked => return None,
         };
-        let why = why_pod_not_ready(key, pod, observed)?.why;
+        let mut why = why_pod_not_ready(key, pod, observed)?.why;
+
+        let lacks_tag = pod.pod_state() == PodState::ImageUnavailable
+            && MISSING_TAG.iter().any(|text| why.contains(text));
+        let patience = if lacks_tag { Duration::ZERO } else { patience };
+        if lacks_tag {
+            why += ". The registry does not have that image. For a new cluster, set `version` to an \
+                    earlier release. `tsinfra images --check` suggests one";
+        }
+
         let outcome = match pod.pod_state() {
             PodState::Unschedulable | PodState::ImageUnavailable => StepOutcome::PodNotStarted,
             _ => StepOutcome::TimedOut,

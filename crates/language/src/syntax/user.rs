@@ -42,12 +42,18 @@ fn management(cluster: &Cluster) -> Result<&'static dyn UserManagement, Unsuppor
             "remove the users, or create the cluster without `insecure`",
         ));
     }
-    driver(cluster.engine).info().users.ok_or_else(|| {
+    let engine = driver(cluster.engine).info().users.ok_or_else(|| {
         Unsupported::new(
             format!("tsinfra does not manage the users of {}", cluster.engine.title()),
             "remove the users from the stack, and create them with SQL",
         )
-    })
+    })?;
+
+    // An invalid version has its own error.
+    if !cluster.version.is_empty() {
+        engine.check_release(&cluster.version)?;
+    }
+    Ok(engine)
 }
 
 /// The rule is stricter than the engines', which differ in how they treat case and symbols.
@@ -108,13 +114,20 @@ fn read_database(
     engine: &dyn UserManagement,
 ) -> Option<String> {
     let name = item.text()?;
-    let mut checked = validate_database_name(&name, cluster.engine);
-    // An invalid version has its own error.
-    if !cluster.version.is_empty() {
-        checked = checked.and_then(|()| engine.check_database(&name, &cluster.version));
+    if let Err(Unsupported { reason, help, .. }) = validate_database_name(&name, cluster.engine) {
+        let message = format!("invalid database name {}: {reason}", quoted(&name));
+        item.report_invalid(message, "invalid name", help);
+        return None;
     }
-    let Err(Unsupported { reason, help, .. }) = checked else { return Some(name) };
-    let message = format!("invalid database name {}: {reason}", quoted(&name));
-    item.report_invalid(message, "invalid name", help);
-    None
+
+    // An invalid version has its own error.
+    if !cluster.version.is_empty()
+        && let Err(Unsupported { reason, help, .. }) =
+            engine.check_database(&name, &cluster.version)
+    {
+        let message = format!("cannot grant access to database {}: {reason}", quoted(&name));
+        item.report_invalid(message, "not supported", help);
+        return None;
+    }
+    Some(name)
 }

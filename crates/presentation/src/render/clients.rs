@@ -196,7 +196,15 @@ impl ClusterAccess<'_> {
         let certificates =
             certificates::mount::mounted_key(self.stack, self.cluster).map(|_| CERTIFICATES);
         let command = ports.iter().find_map(|&(protocol, port)| {
-            let endpoint = ClientEndpoint { host, port, user, password, is_inside, certificates };
+            let endpoint = ClientEndpoint {
+                version: &self.cluster.version,
+                host,
+                port,
+                user,
+                password,
+                is_inside,
+                certificates,
+            };
             engine.client_command(protocol, &endpoint)
         });
         Some(("  connect with", command?))
@@ -217,8 +225,11 @@ impl ClusterAccess<'_> {
             let address = self.stack.cluster_address(&self.cluster.name);
             let command = format!("connect STACK {} --certs {CERTIFICATES}", address.name());
             rows.push(("certificates", escape_untrusted(&invocation.command(&command))));
-            let convert = driver(self.cluster.engine).trust_store_command(CERTIFICATES);
+            let engine = driver(self.cluster.engine);
+            let convert = engine.trust_store_command(CERTIFICATES);
             rows.extend(convert.map(|command| ("trust store", command)));
+            let answers = engine.trust_store_prompts(&self.cluster.version, CERTIFICATES);
+            rows.extend(answers.map(|answers| ("  at the prompts", answers)));
         }
         rows
     }

@@ -3,7 +3,7 @@
 use super::{CLIENT_PORT, REST_PORT};
 use crate::cluster::{ClientProtocol, ClusterSpec, PoolSpec};
 use crate::engine::{ClientAccess, ClientEndpoint};
-use crate::iotdb::Iotdb;
+use crate::iotdb::{Iotdb, releases};
 use crate::workload::{EnvValue, Port, Workload};
 
 const MQTT: Port = Port { name: "mqtt", number: 1883 };
@@ -42,6 +42,9 @@ impl ClientAccess for Iotdb {
         match protocol {
             ClientProtocol::Native => {
                 let tls = certificates.map(|dir| {
+                    if releases::for_version(to.version).prompts_for_trust_store {
+                        return " -usessl true".to_owned();
+                    }
                     format!(" -usessl true -ts {dir}/{TRUST_STORE} -tpw {TRUST_STORE_PASSWORD}")
                 });
                 Some(format!(
@@ -62,10 +65,16 @@ impl ClientAccess for Iotdb {
     }
 
     fn trust_store_command(&self, dir: &str) -> Option<String> {
+        // keytool does not replace the certificate of an earlier cluster.
         Some(format!(
-            "keytool -importcert -noprompt -file {dir}/ca.crt -keystore {dir}/{TRUST_STORE} \
+            "rm -f {dir}/{TRUST_STORE} && keytool -importcert -noprompt -file {dir}/ca.crt -keystore {dir}/{TRUST_STORE} \
              -storepass {TRUST_STORE_PASSWORD}"
         ))
+    }
+
+    fn trust_store_prompts(&self, version: &str, dir: &str) -> Option<String> {
+        let prompts = releases::for_version(version).prompts_for_trust_store;
+        prompts.then(|| format!("{dir}/{TRUST_STORE}, and then {TRUST_STORE_PASSWORD}"))
     }
 
     fn outside_advice(&self, protocol: ClientProtocol) -> Option<&'static str> {

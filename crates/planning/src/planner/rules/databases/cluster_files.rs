@@ -73,6 +73,12 @@ pub fn warn_slices(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Finding
     let mut found = Findings::default();
     let Some(engine) = engine(cluster) else { return found };
     let release = versions::release(input, cluster.declared);
+    // Such a release exports no slices either, and has its own warning.
+    if cluster.engine.info().backups.is_some_and(|backups| backups.check_release(release).is_err())
+    {
+        return found;
+    }
+
     for backup in input.stack.backups.values().filter(|backup| backup.cluster == cluster.name) {
         if backup.method != Some(BackupMethod::Files) {
             let known = KnownBackups::read(input.stack, input.observed, backup);
