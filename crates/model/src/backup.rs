@@ -11,6 +11,7 @@ pub mod pins;
 pub mod retention;
 pub mod cache;
 pub mod manifest;
+pub mod shrunk;
 pub mod recorded_pools;
 pub mod slices;
 pub mod stamps;

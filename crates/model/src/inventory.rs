@@ -15,6 +15,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use db_engine::cluster::EngineKind;
 use db_engine::cluster::VolumeContent;
+use db_engine::engine::Topology;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -229,6 +230,10 @@ pub struct ClusterState {
     /// user.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub users: BTreeSet<String>,
+    /// The declared databases, each with whether it has existed. Such a database is not new if the
+    /// cluster lacks it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub databases: BTreeMap<String, bool>,
     /// True if a scale-out or a user has started to balance volumes of different sizes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub balances_by_capacity: bool,
@@ -238,6 +243,16 @@ pub struct ClusterState {
     /// The most recent upgrade.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub upgrade: Option<UpgradeRecord>,
+}
+
+impl ClusterState {
+    /// Records which of the declared databases exist.
+    pub fn note_databases(&mut self, topology: &Topology) {
+        let existing = topology.database_names();
+        for (name, has_existed) in &mut self.databases {
+            *has_existed |= existing.contains(&name.to_ascii_lowercase());
+        }
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

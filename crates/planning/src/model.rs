@@ -18,6 +18,8 @@ pub mod upgrade;
 pub mod replication;
 pub mod retained;
 pub mod unpinned;
+pub mod users;
+pub mod vanished;
 pub mod tolerance;
 pub mod concerns;
 

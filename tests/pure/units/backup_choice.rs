@@ -34,7 +34,7 @@ fn chosen(
         Some(BackupOwner { site: site.to_owned(), cluster_id: cluster_id.map(str::to_owned) });
     let made_by = Some(("plant".to_owned(), "nightly".to_owned()));
     let source = RestoreSource { made_by, owner, ..RestoreSource::new(Repository::default(), at) };
-    choose(backups, &source, RestorePurpose::Restore, 100)
+    choose(backups, &source, None, RestorePurpose::Restore, 100)
         .map(|it| it.backup.time)
         .map_err(|error| error.to_string())
 }
@@ -70,7 +70,7 @@ fn damaged_future_and_shrunken_backups_are_not_the_default() {
     assert_eq!(latest(&[own(1), flagged(BackupFlag::Damaged, own(2)), own(9000)]), Ok(1));
     let empty = |time| BackupSummary { values: 0, ..own(time) };
     let all = [own(1), flagged(BackupFlag::Shrunk, empty(2)), empty(3)];
-    assert!(latest(&all).is_err_and(|error| error.contains("but backup 00001 has 100")));
+    assert!(latest(&all).is_err_and(|error| error.contains("from before that loss is 00001")));
     assert_eq!(chosen(&all, "east", Some("a"), BackupAt::Time(3)), Ok(3));
 }
 

@@ -149,6 +149,9 @@ async fn observe_inventory(
     }
     mark_applied(plan, outcome, &observed, &mut inventory);
     for (name, cluster) in &mut inventory.clusters {
+        if let Some(topology) = observed.topology(name) {
+            cluster.note_databases(topology);
+        }
         let reset = StepName::ResetMigration(name).into();
         cluster.is_migration_limited &= !outcome.done.contains(&reset);
         cluster.is_group_policy_changed &=

@@ -73,6 +73,10 @@ impl ResticSnapshot {
         words.filter_map(|word| serde_json::from_value(word.into()).ok())
     }
 
+    fn shrunk_databases(&self) -> impl Iterator<Item = String> {
+        self.tags.iter().filter_map(|tag| tag.strip_prefix(SHRUNK_PREFIX)).map(str::to_owned)
+    }
+
     fn is(&self, kind: SnapshotKind) -> bool {
         self.tag(KIND) == Some(kind.word())
     }
@@ -81,6 +85,9 @@ impl ResticSnapshot {
 /// The tag that marks tsinfra's snapshots. Other snapshots in the repository are never read or
 /// deleted.
 const KIND: &str = "tsinfra";
+
+/// The start of each tag with one of [`BackupSummary::shrunk_databases`].
+pub(super) const SHRUNK_PREFIX: &str = "shrunk=";
 
 /// The tag with the time at which damage was found.
 pub const FOUND: &str = "found";
@@ -200,6 +207,7 @@ impl Catalog {
                 values: manifest.number("values")?,
                 seconds: manifest.number("seconds"),
                 pools: manifest.pools().collect(),
+                shrunk_databases: manifest.shrunk_databases().collect(),
                 verified: drills.get(id).copied(),
                 version: manifest.tag("version").unwrap_or_default().to_owned(),
                 flags: manifest

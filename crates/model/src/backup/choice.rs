@@ -29,6 +29,11 @@ pub enum BackupChoiceError {
         newest.id, newest.values, earlier.id, earlier.values
     )]
     EarlierIsLarger { newest: Box<BackupSummary>, earlier: Box<BackupSummary> },
+    /// The newest backup is from after an accident, or from after a deliberate deletion.
+    #[error(
+        "backup {shrunk} {loss}, which can mean data loss. The last backup from before that loss is {earlier}"
+    )]
+    FollowsLoss { shrunk: String, loss: String, earlier: String },
     /// The newest backup would undo that restore, and the earlier one lacks the newest rows.
     #[error(
         "the newest backup, {newest}, was taken automatically before a restore, and so would undo \
@@ -47,6 +52,7 @@ impl BackupChoiceError {
             Self::SeveralClusters { .. }
             | Self::OtherClusters { .. }
             | Self::EarlierIsLarger { .. }
+            | Self::FollowsLoss { .. }
             | Self::UndoesRestore { .. } => "choose a backup by its ID, with `at` or --at",
         }
     }
@@ -60,10 +66,11 @@ pub struct ChosenBackup {
 }
 
 /// Chooses among all `backups` of a repository, which are ordered oldest first. Only an ID selects
-/// the backup of a cluster other than the source's owner.
+/// the backup of a cluster other than the source's owner. `database` is the only database to restore.
 pub fn choose(
     backups: &[BackupSummary],
     source: &RestoreSource,
+    database: Option<&str>,
     purpose: RestorePurpose,
     now: i64,
 ) -> Result<ChosenBackup, BackupChoiceError> {
@@ -80,6 +87,7 @@ pub fn choose(
     }
     let newest = *candidates.last().ok_or_else(|| no_backup(source))?;
     if purpose == RestorePurpose::Restore && source.before.is_none() {
+        check_losses(&all, newest, database)?;
         check_default(&candidates, newest)?;
     }
     let skipped = all.iter().rev().take_while(|backup| backup.id != newest.id);
@@ -87,6 +95,36 @@ pub fn choose(
         backup: newest.clone(),
         skipped: skipped.map(|backup| backup.id.clone()).collect(),
     })
+}
+
+/// Fails if a database of the restore has shrunk, and no person has confirmed that.
+fn check_losses(
+    backups: &[&BackupSummary],
+    newest: &BackupSummary,
+    database: Option<&str>,
+) -> Result<(), BackupChoiceError> {
+    let mut last_complete: Option<&BackupSummary> = None;
+
+    for &backup in backups.iter().filter(|backup| newest.series.includes(&backup.series)) {
+        let names = &backup.shrunk_databases;
+        let is_affected = names.is_empty() || database.is_none_or(|name| names.contains(name));
+
+        if let Some(earlier) = last_complete
+            && backup.has_unreviewed_loss()
+            && backup.time <= newest.time
+            && is_affected
+        {
+            return Err(BackupChoiceError::FollowsLoss {
+                shrunk: backup.id.clone(),
+                loss: backup.describe_loss(),
+                earlier: earlier.id.clone(),
+            });
+        }
+        if !backup.has(BackupFlag::Incomplete) {
+            last_complete = Some(backup);
+        }
+    }
+    Ok(())
 }
 
 /// Fails if an earlier backup is as likely to be meant as the newest one.
@@ -182,8 +220,7 @@ fn candidates<'a>(
     Ok(all)
 }
 
-/// Returns a backup from before a loss of rows: the last one of an earlier cluster that had more
-/// values, or the one before a sharp drop that no person has reviewed.
+/// Returns a backup with more values: the last one of an earlier cluster, or the last complete one.
 fn larger_predecessor<'a>(
     backups: &[&'a BackupSummary],
     newest: &BackupSummary,
@@ -192,13 +229,9 @@ fn larger_predecessor<'a>(
         backups.iter().map(|backup| (backup.series.cluster_id.as_str(), *backup)).collect();
     let of_earlier_cluster =
         last_of_each.into_values().filter(|backup| backup.values > newest.values);
-    let before_drop = backups.windows(2).filter_map(|pair| {
-        let is_open = pair[1].has(BackupFlag::Shrunk) && !pair[1].has(BackupFlag::Reviewed);
-        (is_open && newest.values < pair[0].values / 2).then_some(pair[0])
-    });
     let complete = backups.iter().copied().rfind(|backup| !backup.has(BackupFlag::Incomplete));
     let complete = complete.filter(|backup| backup.values > newest.values);
-    of_earlier_cluster.chain(before_drop).chain(complete).max_by_key(|backup| backup.time)
+    of_earlier_cluster.chain(complete).max_by_key(|backup| backup.time)
 }
 
 fn newest_of_each(backups: &[&BackupSummary]) -> String {

@@ -1,9 +1,9 @@
 //! The names of a backup's databases. They are tags of the manifest's snapshot, so that a listing
 //! reads no manifest.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use super::catalog::{Catalog, SnapshotKind};
+use super::catalog::{Catalog, SHRUNK_PREFIX, SnapshotKind};
 
 /// The limit for the tags of all names, in bytes. Tags are part of the URL of an exec request.
 const TAG_BYTES_MAX: usize = 400;
@@ -21,11 +21,22 @@ pub struct DatabaseNames {
 /// Returns the tags for a backup's databases. A name with special characters is only counted,
 /// because restic splits tags at commas and trims their spaces.
 pub fn tags(names: &[&str]) -> Vec<String> {
+    [vec![format!("{TOTAL}={}", names.len())], name_tags(NAME_PREFIX, names)].concat()
+}
+
+/// Returns the tags for a backup's shrunk databases: all of them, or else none. A partial list would
+/// let a restore take an unlisted database for intact.
+pub fn shrunk_tags(names: &BTreeSet<String>) -> Vec<String> {
+    let tags = name_tags(SHRUNK_PREFIX, &Vec::from_iter(names.iter().map(String::as_str)));
+    if tags.len() == names.len() { tags } else { Vec::new() }
+}
+
+fn name_tags(prefix: &str, names: &[&str]) -> Vec<String> {
     let is_plain = |character: char| character.is_alphanumeric() || "._-".contains(character);
-    let mut tags = vec![format!("{TOTAL}={}", names.len())];
+    let mut tags = Vec::new();
     let mut bytes = 0;
     for name in names {
-        let tag = format!("{NAME_PREFIX}{name}");
+        let tag = format!("{prefix}{name}");
         if name.chars().all(is_plain) && bytes + tag.len() <= TAG_BYTES_MAX {
             bytes += tag.len();
             tags.push(tag);

@@ -12,20 +12,38 @@ const DAY_SECONDS: i64 = 86_400;
 const GAP_DAYS: i64 = 35;
 const GAP_FACTOR: i64 = 10;
 
-/// Returns the flags that a `new` backup gets from its comparison with the earlier `backups`, which
-/// are ordered oldest first.
-pub fn anomalies(backups: &[BackupSummary], new: &BackupSummary) -> BTreeSet<BackupFlag> {
-    let mut earlier = backups.iter().rev().filter(|backup| {
+/// Returns the backups of the same cluster that precede `new`, newest first.
+fn predecessors<'a>(
+    backups: &'a [BackupSummary],
+    new: &BackupSummary,
+) -> impl Iterator<Item = &'a BackupSummary> {
+    backups.iter().rev().filter(|backup| {
         new.series.includes(&backup.series)
             && backup.time < new.time
             && !backup.has(BackupFlag::Misdated)
-    });
+    })
+}
+
+/// Returns the backup with whose size a `new` backup is compared.
+pub fn baseline<'a>(
+    backups: &'a [BackupSummary],
+    new: &BackupSummary,
+) -> Option<&'a BackupSummary> {
+    predecessors(backups, new).find(|backup| !backup.has(BackupFlag::Incomplete))
+}
+
+/// Returns the flags that a `new` backup gets from its comparison with the earlier `backups`, which
+/// are ordered oldest first.
+pub fn anomalies(backups: &[BackupSummary], new: &BackupSummary) -> BTreeSet<BackupFlag> {
     let mut flags = BTreeSet::new();
-    let complete = earlier.clone().find(|backup| !backup.has(BackupFlag::Incomplete));
-    if !new.has(BackupFlag::Incomplete) && complete.is_some_and(|last| new.values < last.values / 2)
-    {
+
+    let has_smaller_total = !new.has(BackupFlag::Incomplete)
+        && baseline(backups, new).is_some_and(|last| new.values < last.values / 2);
+    if has_smaller_total || !new.shrunk_databases.is_empty() {
         flags.insert(BackupFlag::Shrunk);
     }
+
+    let mut earlier = predecessors(backups, new);
     if let Some(last) = earlier.next() {
         let usual = earlier.next().map_or(0, |before| last.time.saturating_sub(before.time));
         if new.time.saturating_sub(last.time)
@@ -42,26 +60,31 @@ pub fn anomalies(backups: &[BackupSummary], new: &BackupSummary) -> BTreeSet<Bac
 #[error("backup {id} {why}")]
 pub struct SuspectBackup {
     pub id: String,
-    why: &'static str,
+    why: String,
+    /// True if the cause is a loss of values, and not a clock.
+    pub has_shrunk: bool,
 }
 
 pub fn suspects(backups: &[BackupSummary], series: &BackupSeries, now: i64) -> Vec<SuspectBackup> {
     let why = |backup: &BackupSummary| {
         if backup.is_in_future(now) {
-            Some("is dated in the future, so a clock has jumped")
+            Some("is dated in the future, so a clock has jumped".to_owned())
         } else if backup.has(BackupFlag::Shrunk) {
-            Some("has less than half the values of the backup before it, which can mean data loss")
+            Some(format!("{}, which can mean data loss", backup.describe_loss()))
         } else {
             backup
                 .has(BackupFlag::TimeGap)
-                .then_some("follows an unusually long pause, so a clock may have jumped")
+                .then(|| "follows an unusually long pause, so a clock may have jumped".to_owned())
         }
     };
     let open = backups
         .iter()
         .filter(|backup| series.includes(&backup.series) && !backup.has(BackupFlag::Reviewed));
-    open.filter_map(|backup| Some(SuspectBackup { why: why(backup)?, id: backup.id.clone() }))
-        .collect()
+    let suspects = open.filter_map(|backup| {
+        let has_shrunk = backup.has(BackupFlag::Shrunk);
+        Some(SuspectBackup { why: why(backup)?, id: backup.id.clone(), has_shrunk })
+    });
+    suspects.collect()
 }
 
 /// Returns the IDs of the backups of `series` that nothing keeps. `backups` are ordered oldest

@@ -10,6 +10,7 @@ use crate::k8s::fields::hex;
 use crate::k8s::object::{Kind, ObjectKey};
 use crate::observed::Observed;
 use crate::stack::recorded_cluster::RecordedCluster;
+use crate::wording::{escape_untrusted, summarize_names};
 
 /// The difference between two clocks that counts as normal, in seconds.
 pub const CLOCK_SKEW_SECONDS: i64 = 300;
@@ -102,6 +103,10 @@ pub struct BackupSummary {
     pub version: String,
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub flags: BTreeSet<BackupFlag>,
+    /// The databases that are the reason for [`BackupFlag::Shrunk`]. Empty if only the total has
+    /// shrunk, or if the names do not fit in the tags.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub shrunk_databases: BTreeSet<String>,
     /// The size of each pool, if the backup has the cluster's data directories. Otherwise empty.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub pools: BTreeMap<String, u32>,
@@ -118,11 +123,11 @@ pub struct Verification {
 pub enum BackupFlag {
     /// A restore has found corrupt or missing data, and no later drill has passed.
     Damaged,
-    /// The backup lacks the rows of some tables.
+    /// The backup could not read or verify some tables, and may lack their rows.
     Incomplete,
     /// A member was down, so the backup lacks any rows that only that member had.
     Degraded,
-    /// The backup has less than half the values of its predecessor.
+    /// The backup has less than half the values of its predecessor, in total or in one database.
     Shrunk,
     /// The backup's time is implausibly far after that of its predecessor.
     TimeGap,
@@ -170,6 +175,22 @@ impl BackupSummary {
 
     pub fn has(&self, flag: BackupFlag) -> bool {
         self.flags.contains(&flag)
+    }
+
+    /// True if the backup has shrunk, and no person has confirmed that.
+    pub fn has_unreviewed_loss(&self) -> bool {
+        self.has(BackupFlag::Shrunk) && !self.has(BackupFlag::Reviewed)
+    }
+
+    /// Describes [`BackupFlag::Shrunk`], as a clause that follows the backup's ID.
+    pub fn describe_loss(&self) -> String {
+        let names = Vec::from_iter(self.shrunk_databases.iter().map(String::as_str));
+        let place = match names.len() {
+            0 => String::new(),
+            1 => format!(" in database {}", summarize_names(&names)),
+            _ => format!(" in the databases {}", summarize_names(&names)),
+        };
+        format!("has less than half the values of the backup before it{}", escape_untrusted(&place))
     }
 
     /// True if the backup's time is later than the time at which it can have been taken.

@@ -147,7 +147,7 @@ pub struct RestorePolicy {
     pub accepts_gaps: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub files: Option<Box<FileRestore>>,
-    /// The declared users, whose passwords the next plan sets.
+    /// The declared users, whose passwords later steps set.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub users: BTreeSet<String>,
 }

@@ -104,12 +104,16 @@ fn suspended(
     backup: &BackupSpec,
     known: &KnownBackups,
 ) -> Option<Advice> {
-    let suspect = known.suspects().into_iter().next().filter(|_| !backup.keep.is_unlimited())?;
-    let why = format!(
-        "{} deletes no backups, because {suspect}. Check the data and the clocks. To apply `keep` \
-         again, run:",
-        backup.address()
-    );
+    let (address, is_unlimited) = (backup.address(), backup.keep.is_unlimited());
+    let suspect = known.suspects().into_iter().find(|found| found.has_shrunk || !is_unlimited)?;
+    let why = if is_unlimited {
+        format!("In {address}, {suspect}. Check the data. To confirm the smaller size, run:")
+    } else {
+        format!(
+            "{address} deletes no backups, because {suspect}. Check the data and the clocks. To \
+             apply `keep` again, run:"
+        )
+    };
     let fixes = vec![
         Fix::Consent(vec![backup.expiry_consent()]),
         Subcommand::Backup(backup.name.clone()).into(),
@@ -142,7 +146,7 @@ fn outdated(
             seconds(limit)
         ),
         Some(newest) if newest.has(BackupFlag::Incomplete) => format!(
-            "The newest backup in {address} lacks the rows of some tables, so it does not satisfy \
+            "The newest backup in {address} may lack the rows of some tables, so it does not satisfy \
              `max_age`. To list those tables, run:"
         ),
         Some(_) => return None,

@@ -7,7 +7,7 @@ use db_engine::cluster::Role;
 use db_engine::cluster::version_numbers;
 use tsinfra_model::backup::task::{BackupTask, RestoreTarget};
 use tsinfra_model::inventory::{
-    BackupRecord, Inventory, InventoryItem, RestoreRecord, UpgradeRecord,
+    BackupRecord, ClusterState, Inventory, InventoryItem, RestoreRecord, UpgradeRecord,
 };
 use tsinfra_model::k8s::object::ANNOTATION_MEMBER;
 use tsinfra_model::k8s::object::{Kind, LABEL_STACK, LABEL_TIER, ObjectKey};
@@ -111,6 +111,7 @@ pub fn intent(input: &PlanInput<'_>, plan: &Plan, parts: &ObjectOwners) -> Inven
             entry.upgrade = upgrade_record(input, plan, cluster);
             entry.backups = backup_records(input, plan, cluster.name);
             placement_record::store(input, plan, cluster, entry);
+            store_databases(cluster, entry);
             if let Some(view) = input.observed.users.get(cluster.name) {
                 if let Ok(existing) = &view.existing {
                     entry.users.retain(|name| existing.accounts.contains_key(name));
@@ -142,6 +143,18 @@ pub fn intent(input: &PlanInput<'_>, plan: &Plan, parts: &ObjectOwners) -> Inven
         item.opens_repository |= input.stack.opens_repository(&key.name);
     }
     inventory
+}
+
+fn store_databases(cluster: &ClusterModel<'_>, state: &mut ClusterState) {
+    let declared = &cluster.declared.databases;
+    state.databases.retain(|name, _| declared.contains_key(name));
+    for name in declared.keys() {
+        state.databases.entry(name.clone()).or_default();
+    }
+
+    if let Some(topology) = cluster.topology {
+        state.note_databases(topology);
+    }
 }
 
 /// What was deleted outside tsinfra in the clusters that a plan does not change. The state keeps

@@ -231,6 +231,7 @@ fn overwriting_restore_never_selects_its_own_safety_backup() {
         let chosen = tsinfra::backup::choice::choose(
             &all,
             source.unwrap(),
+            None,
             RestorePurpose::Restore,
             i64::MAX / 2,
         );

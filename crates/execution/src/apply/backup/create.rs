@@ -17,10 +17,11 @@ use tsinfra_model::backup::slices::SliceNumbers;
 use tsinfra_model::backup::stamps::StampReport;
 use tsinfra_model::backup::summary::{BackupFlag, BackupSeries, BackupSummary, series_id};
 use tsinfra_model::backup::task::BackupResult;
-use tsinfra_model::backup::{database_names, retention};
+use tsinfra_model::backup::{database_names, retention, shrunk};
 use tsinfra_model::inventory::history::CommandKind;
 
-use super::evidence::StoredRanges;
+use super::databases::RowError;
+use super::evidence::{StoredRanges, tolerate};
 use super::task_run::{CopyMethod, PendingBackup, TaskRun, failed, out_of_order};
 use super::{databases, repository, row_counts, slices, unreadable};
 use crate::apply::outcome::StepOutcome;
@@ -272,6 +273,28 @@ fn update_statements(definitions: &mut Definitions, later: &Definitions) {
     }
 }
 
+/// Compares each database with the last complete backup.
+async fn shrunk_databases(
+    run: TaskRun<'_>,
+    catalog: &mut Catalog,
+    manifest: &BackupManifest,
+) -> Result<BTreeSet<String>, StepOutcome> {
+    const ATTEMPTS_MAX: usize = 3;
+    let mut backups = catalog.backups();
+
+    for _ in 0..ATTEMPTS_MAX {
+        let Some(earlier) = retention::baseline(&backups, &manifest.backup).cloned() else { break };
+
+        match repository::read_manifest(run, catalog, &earlier).await.map_err(tolerate) {
+            Ok(earlier) => return Ok(shrunk::databases(&earlier, manifest)),
+            // An unreadable manifest must not prevent the backup that replaces it.
+            Err(RowError::Unprocessed(_)) => backups.retain(|backup| backup.id != earlier.id),
+            Err(RowError::Fatal(outcome)) => return Err(outcome),
+        }
+    }
+    Ok(BTreeSet::new())
+}
+
 pub(super) async fn commit(
     run: TaskRun<'_>,
     catalog: &mut Catalog,
@@ -279,6 +302,7 @@ pub(super) async fn commit(
 ) -> Result<BackupResult, StepOutcome> {
     slices::check_stored(run, catalog, &manifest).await?;
     manifest.format = manifest.required_format();
+    manifest.backup.shrunk_databases = shrunk_databases(run, catalog, &manifest).await?;
     let anomalies = retention::anomalies(&catalog.backups(), &manifest.backup);
     manifest.backup.flags.extend(anomalies);
     manifest.backup.seconds = u64::try_from(run.context.world.now() - manifest.backup.time).ok();
@@ -286,8 +310,13 @@ pub(super) async fn commit(
     let databases = &manifest.definitions.databases;
     let names: Vec<&str> = databases.iter().map(|database| database.name.as_str()).collect();
     tags.extend(database_names::tags(&names));
+    tags.extend(database_names::shrunk_tags(&manifest.backup.shrunk_databases));
     tags.extend(SliceNumbers::new(&slices).tag());
+
+    // Only the tags have these names, so that the manifest keeps its format.
+    let shrunk = std::mem::take(&mut manifest.backup.shrunk_databases);
     catalog.snapshots.push(repository::write(run, tags, manifest.encode().map_err(failed)?).await?);
+    manifest.backup.shrunk_databases = shrunk;
     Ok(BackupResult::Created {
         added_bytes: manifest.files().map(|files| files.added_bytes).sum(),
         changed_values: manifest.counts().1,

@@ -28,7 +28,8 @@ pub(super) async fn describe(
     part: Option<&DatabaseRestore>,
 ) -> Result<BackupLookup, StepOutcome> {
     let backups = catalog.backups();
-    let mut chosen = match choose(&backups, source, purpose, run.context.world.now()) {
+    let database = part.map(|part| part.database.as_str());
+    let mut chosen = match choose(&backups, source, database, purpose, run.context.world.now()) {
         Ok(chosen) => chosen,
         Err(error) => return Ok(error.into()),
     };
@@ -64,8 +65,8 @@ pub(super) async fn run(
         marks.iter().find_map(|mark| mark.strip_prefix(&prefix).filter(|id| !id.contains('.')));
     let id = source.id.clone().or(started.filter(|id| *id != DROPPING).map(str::to_owned));
     let source = RestoreSource { id, ..source.clone() };
-    let chosen =
-        choose(&catalog.backups(), &source, RestorePurpose::Restore, run.context.world.now());
+    let (database, now) = (part.map(|part| part.database.as_str()), run.context.world.now());
+    let chosen = choose(&catalog.backups(), &source, database, RestorePurpose::Restore, now);
     let chosen =
         chosen.map_err(|error| failed(format!("{error}. How to fix: {}", error.help())))?;
     let mut manifest = read_manifest(run, catalog, &chosen.backup).await?;

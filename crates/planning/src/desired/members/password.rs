@@ -2,10 +2,12 @@
 //!
 //! The manifest has no data: the password is generated when the manifest is written, so no plan
 //! contains it. The Secret is desired only while it does not exist. tsinfra therefore never writes
-//! its data again, and users can rotate the password in it.
+//! its password again, and users can rotate the password in it.
 
 use std::collections::BTreeMap;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use db_engine::drivers::driver;
 use db_engine::users::UserSpec;
 use serde_json::{Value, json};
@@ -75,16 +77,27 @@ pub fn patched_fields(cluster: &Cluster, secret: &ObjectKey) -> PatchedFields {
 }
 
 /// Returns the host of the client Service, with its first port.
-fn endpoint(stack: &Stack, cluster: &Cluster) -> String {
+pub fn endpoint(stack: &Stack, cluster: &Cluster) -> String {
     let offered = driver(cluster.engine).client_protocols().iter().map(|(_, port)| port.clone());
     let port = super::client_ports(stack, cluster).into_iter().chain(offered).next();
     let host = format!("{}.{}.svc.{}", cluster.name, stack.namespace, stack.cluster_domain);
     format!("{host}:{}", port.map_or(0, |port| port.number))
 }
 
+/// Returns the keys `host` and `port` of a Secret's data, given `HOST:PORT`.
+pub fn address_data(endpoint: &str) -> Value {
+    let (host, port) = endpoint.rsplit_once(':').unwrap_or((endpoint, ""));
+    json!({ "host": STANDARD.encode(host), "port": STANDARD.encode(port) })
+}
+
 /// Returns the `HOST:PORT` of an application user's generated Secret, or of its manifest.
 pub fn endpoint_of(object: &Value) -> Option<&str> {
     generated_for(object).and(annotation(object, ANNOTATION_ENDPOINT))
+}
+
+/// Returns the application user of a generated Secret, or of its manifest.
+pub fn application_user(object: &Value) -> Option<&str> {
+    endpoint_of(object).and(generated_for(object))
 }
 
 /// Returns the user for whom a Secret or its manifest has a generated password. `None` for any

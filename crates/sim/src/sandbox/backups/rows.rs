@@ -14,7 +14,7 @@ use db_engine::backup::{
 };
 use db_engine::cluster::EngineKind;
 use db_engine::drivers::driver;
-use db_engine::engine::Topology;
+use db_engine::engine::{Topology, TopologyPart};
 use db_engine::placement::layout::RegionKind;
 use db_engine::simulated::RestoredOptions;
 use serde_json::json;
@@ -65,6 +65,7 @@ pub(super) fn serve(
         DatabaseView::Absent => return Err(SimDataError::NoReadyMember),
     };
     let key = rows_key(scope, topology);
+    forget_dropped_databases(cluster, scope, topology);
     if !cluster.backups.rows.contains_key(&key) {
         let loaded = derive(cluster, scope, topology)?;
         if !loaded.is_empty() {
@@ -147,6 +148,23 @@ pub(super) fn serve(
             DataResponse::Definitions(Definitions { databases, omitted_rows, ..Default::default() })
         }
     })
+}
+
+/// A dropped database takes its rows with it. KaiwuDB's topology omits some databases.
+fn forget_dropped_databases(cluster: &mut SimCluster, scope: &DatabaseScope, topology: &Topology) {
+    if matches!(scope.engine, EngineKind::Kaiwudb(_))
+        || topology.unknown.contains_key(&TopologyPart::Databases)
+    {
+        return;
+    }
+
+    let (key, listed) = (rows_key(scope, topology), listed(topology));
+    let stored = cluster.backups.rows.get(&key);
+    if stored.is_some_and(|stored| stored.keys().any(|name| !listed.contains(name)))
+        && let Some(stored) = cluster.backups.rows.get_mut(&key)
+    {
+        stored.retain(|name, _| listed.contains(name));
+    }
 }
 
 /// Returns the key of a database cluster in `SimBackups::rows`.

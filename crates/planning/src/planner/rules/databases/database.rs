@@ -17,6 +17,7 @@ use tsinfra_model::wording::summarize_names;
 use crate::desired::{members, secret_settings};
 use crate::model::cluster::ClusterModel;
 use crate::model::roster::RosterPool;
+use crate::model::vanished;
 use crate::planner::facts;
 use crate::planner::facts::databases::database;
 use crate::planner::facts::membership::members::{future_member, is_rolling, with_future_members};
@@ -202,6 +203,22 @@ pub fn warn(cluster: &ClusterModel<'_>, spec: &ClusterSpec, topology: &Topology)
     found
 }
 
+/// Warns before the plan creates a dropped database again.
+pub fn warn_vanished(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
+    let mut found = Findings::default();
+
+    for database in vanished::find(input.stack, input.observed, cluster) {
+        let restore =
+            database.restore.map(|command| format!(" To restore them, run `{command}` first."));
+        found.warn(format!(
+            "data loss: {}. An apply creates the database again, without its rows.{}",
+            database.problem,
+            restore.unwrap_or_default()
+        ));
+    }
+    found
+}
+
 /// Lists undeclared databases when the plan creates a new one, because the user may have intended a
 /// rename.
 pub fn report_undeclared(cluster: &ClusterModel<'_>, topology: &Topology) -> Findings {
@@ -209,7 +226,9 @@ pub fn report_undeclared(cluster: &ClusterModel<'_>, topology: &Topology) -> Fin
     let mut wanted = cluster.declared.databases.keys();
     let existing: BTreeSet<&String> =
         topology.databases.keys().chain(topology.database_options.keys()).collect();
-    let new = wanted.find(|name| !existing.contains(name));
+    let has_existed =
+        |name: &String| cluster.state.is_some_and(|state| state.databases.get(name) == Some(&true));
+    let new = wanted.find(|name| !existing.contains(name) && !has_existed(name));
     let reserved = cluster.engine.info().database_keys.reserved_names;
     let is_undeclared =
         |name: &&str| !cluster.declared.databases.contains_key(*name) && !reserved.contains(name);

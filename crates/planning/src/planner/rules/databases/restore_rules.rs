@@ -292,7 +292,9 @@ fn chosen_backup(
         None => {
             let Some(backup) = restores::declared_backup(input, source) else { return Ok(None) };
             let known = KnownBackups::read(input.stack, input.observed, backup);
-            match choose(&known.all, source, RestorePurpose::Restore, input.observed.time) {
+            let database = part.map(|part| part.database.as_str());
+            match choose(&known.all, source, database, RestorePurpose::Restore, input.observed.time)
+            {
                 Ok(chosen) => {
                     chosen.check_version(version).map(|()| Some(chosen)).map_err(mismatch)
                 }
@@ -326,11 +328,14 @@ fn describe(
     note(Note::info(format!("The restore uses backup {id}: {}.", facts.join(", "))));
     let flaws = [
         (BackupFlag::Damaged, "an earlier restore has found it damaged"),
-        (BackupFlag::Incomplete, "it lacks the rows of some tables"),
+        (BackupFlag::Incomplete, "it may lack the rows of the tables that it could not read"),
         (BackupFlag::Degraded, "a member was down, so it lacks any rows that only that member had"),
     ];
     for (_, flaw) in flaws.into_iter().filter(|(flag, _)| backup.has(*flag)) {
         note(Note::warning(format!("backup {id} risks data loss, because {flaw}.")));
+    }
+    if backup.has_unreviewed_loss() {
+        note(Note::warning(format!("backup {id} {}.", backup.describe_loss())));
     }
     if backup.has(BackupFlag::BeforeRestore) {
         note(Note::info(format!("Backup {id} has the rows that an earlier restore has replaced.")));

@@ -170,7 +170,11 @@ fn expire(
     let (title, effect) = match names.len() {
         0 => ("delete the files of old failed backups, if any".to_owned(), Effect::HARMLESS),
         expired => (
-            format!("delete {}: {}", count(expired, "expired backup"), names.join(", ")),
+            format!(
+                "if the new backup is complete and plausible, delete {}: {}",
+                count(expired, "expired backup"),
+                names.join(", ")
+            ),
             Effect::deletion(DeletedData::Backups),
         ),
     };

@@ -124,6 +124,7 @@ pub fn steps(
     let Some(topology) = database::expected_topology(input, &plan.changes, cluster, &seeds) else {
         return plan.findings.merge(database::report_unreachable(input, cluster));
     };
+    plan.findings.merge(database::warn_vanished(input, cluster));
     plan.findings.merge(database::report_undeclared(cluster, &topology));
     let spec = members::spec(input.stack, cluster.declared);
     plan.findings.merge(database::warn(cluster, &spec, &topology));

@@ -1,0 +1,56 @@
+//! The declared databases that a cluster once had, and now lacks.
+
+use db_engine::engine::TopologyPart;
+use tsinfra_model::backup::cache::KnownBackups;
+use tsinfra_model::observed::Observed;
+use tsinfra_model::plan::fix::Subcommand;
+use tsinfra_model::stack::Stack;
+
+use super::cluster::ClusterModel;
+
+pub struct VanishedDatabase<'a> {
+    pub name: &'a str,
+    /// The problem, as a sentence without its full stop.
+    pub problem: String,
+    /// The command that restores the database, if the cluster has a backup.
+    pub restore: Option<Subcommand>,
+}
+
+pub fn find<'a>(
+    stack: &Stack,
+    observed: &Observed,
+    cluster: &ClusterModel<'a>,
+) -> Vec<VanishedDatabase<'a>> {
+    let Some((state, topology)) = cluster.state.zip(cluster.topology) else { return Vec::new() };
+
+    // An unfinished restore and a different database have their own advice.
+    if topology.unknown.contains_key(&TopologyPart::Databases)
+        || state.restoring.contains("")
+        || observed.has_cluster_id_mismatch(cluster.name)
+    {
+        return Vec::new();
+    }
+
+    let existing = topology.database_names();
+    let mut vanished = Vec::new();
+    for name in cluster.declared.databases.keys() {
+        if state.databases.get(name) != Some(&true) || existing.contains(&name.to_ascii_lowercase())
+        {
+            continue;
+        }
+
+        let address = &cluster.address;
+        let arguments = format!("restore STACK {} --database {name}", address.name());
+        vanished.push(VanishedDatabase {
+            name,
+            problem: format!("database `{name}` of {address} was dropped outside tsinfra"),
+            restore: has_backup(stack, observed, cluster).then_some(Subcommand::Stored(arguments)),
+        });
+    }
+    vanished
+}
+
+fn has_backup(stack: &Stack, observed: &Observed, cluster: &ClusterModel<'_>) -> bool {
+    let mut own = stack.backups.values().filter(|backup| backup.cluster == cluster.name);
+    own.any(|backup| KnownBackups::read(stack, observed, backup).newest().is_some())
+}
