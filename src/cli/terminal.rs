@@ -356,6 +356,9 @@ impl EventPrinter<'_> {
                     screen.print(&render::plan::conclusions(plan))
                 }
             }
+            ReconcileEvent::Converged(plan) if !json && !plan.skipped.is_empty() => {
+                screen.print(&render::plan::skipped(plan, screen.paint));
+            }
             ReconcileEvent::Converged(plan) if !json && !plan.missing.is_empty() => {
                 let status = plan.effective_invocation().command("status STACK");
                 let note = render::plan::not_running_note(&plan.missing);

@@ -1,5 +1,6 @@
 //! `backup`, `backups`, `restore` and `drill` in the sandbox, as a user runs them.
 
+mod accidents;
 mod disasters;
 mod file_scripts;
 mod files;
@@ -77,6 +78,10 @@ impl Site {
         Sandbox::open(&path)
             .expect("a sandbox")
             .modify_cluster(|cluster| (cluster.seed, cluster.backups.repositories) = (2, kept));
+    }
+
+    pub(super) fn directory(&self) -> &std::path::Path {
+        self.0.path()
     }
 
     pub(super) fn read(&self, name: &str) -> String {
@@ -372,6 +377,6 @@ fn overwrite_does_not_default_to_a_shrunk_backup() {
     let first = backups[0]["id"].as_str().expect("an ID");
     let restore = "restore demo --database load1 --auto-approve \
                    --consent cluster.demo.database.load1.overwrite";
-    site.expect(restore, 4, &format!("has 125798400 values, but backup {first} has 1257984000"));
+    site.expect(restore, 4, &format!("The last backup from before that loss is {first}"));
     site.expect(&format!("{restore} --at {first}"), 0, &format!("The restore uses backup {first}"));
 }

@@ -48,6 +48,7 @@ mod scale_advice;
 mod sandbox_file;
 mod secrets;
 mod unattended;
+mod users;
 mod validate_many;
 mod signals;
 mod slips;

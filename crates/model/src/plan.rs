@@ -28,6 +28,7 @@ pub mod snapshot;
 pub mod selection;
 pub mod step;
 pub mod upgrade;
+mod users;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -110,6 +111,9 @@ pub struct Plan {
     /// never applied.
     #[serde(rename = "blocked")]
     pub refusals: Vec<Refusal>,
+    /// The users that the plan cannot change, each with the reason. The rest of the plan applies.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub skipped: Vec<Refusal>,
     /// The fields that both the stack and another field manager set.
     pub conflicts: Vec<FieldConflict>,
     /// The effect of membership changes on each cluster's region replicas.
@@ -326,8 +330,11 @@ impl Plan {
     /// commands that the plan suggests.
     #[must_use]
     pub fn with_invocation(mut self, invocation: Invocation) -> Self {
-        let refusals =
-            self.refusals.iter_mut().flat_map(|refusal| [&mut refusal.reason, &mut refusal.help]);
+        let refusals = self
+            .refusals
+            .iter_mut()
+            .chain(&mut self.skipped)
+            .flat_map(|refusal| [&mut refusal.reason, &mut refusal.help]);
         let notes = self.notes.iter_mut().map(|note| &mut note.text);
         for text in notes.chain(refusals).chain(&mut self.conclusions) {
             *text = invocation.expand_commands(text);
@@ -448,8 +455,10 @@ impl Plan {
     }
 
     pub fn summary(&self) -> PlanSummary {
+        let users = self.user_changes();
         let count = |operation| {
-            self.changes.values().filter(|change| change.operation == operation).count()
+            let all = self.changes.values().chain(users.values());
+            all.filter(|change| change.operation == operation).count()
         };
         let effects = || self.steps.values().map(|step| step.effect);
         PlanSummary {

@@ -17,6 +17,7 @@ mod upgrade;
 pub mod replication;
 mod spread;
 pub mod unattended;
+mod users;
 
 use std::fmt::Write as _;
 
@@ -138,6 +139,7 @@ pub fn next(
     let for_problem = upgrade::next(survey, plan, invocation, for_problem);
     let alert = || Some(alerts::all(survey, invocation).into_iter().next()?.advice);
     let for_problem = for_problem.or_else(alert).or_else(|| spread::next(survey, plan, invocation));
+    let for_problem = for_problem.or_else(|| users::next(stack, plan, invocation));
     for_problem.or_else(|| backups::next(survey, invocation))
 }
 

@@ -355,7 +355,7 @@ async fn plan_once(
             }
         };
         let parts = parts::parts(&stack, &desired, &observed);
-        selection.check(&parts, flags)?;
+        selection.check(&parts, &parts::contents(&stack, &observed, purpose), flags)?;
         if purpose == PlanPurpose::Destroy {
             selection.check_destroy(&parts, &stack.names, flags[0])?;
         }

@@ -255,6 +255,9 @@ impl Reconciler<'_> {
             }
             let continues = operation.has_follow_ups() || plan.follow_up.is_some();
             if !continues || plan.steps.is_empty() {
+                if !plan.skipped.is_empty() {
+                    return Ok((plan, ReconcileEnd::Unfinished));
+                }
                 break;
             }
 
@@ -274,7 +277,9 @@ impl Reconciler<'_> {
             };
             if remaining.is_empty() {
                 (self.on_event)(ReconcileEvent::Converged(&remaining));
-                if operation == Operation::Apply && is_held_up(&plan, &remaining) {
+                if !remaining.skipped.is_empty()
+                    || operation == Operation::Apply && is_held_up(&plan, &remaining)
+                {
                     return Ok((plan, ReconcileEnd::Unfinished));
                 }
                 break;
@@ -325,6 +330,13 @@ impl Reconciler<'_> {
     /// Applies a saved plan without replanning or asking for approval. If the plan has nothing to
     /// do, first checks that this is still true, and only then emits `Planned`.
     pub async fn run_saved(&self, plan: &Plan) -> Result<ReconcileEnd, SavedApplyError> {
+        Ok(match self.run_saved_steps(plan).await? {
+            ReconcileEnd::Complete if !plan.skipped.is_empty() => ReconcileEnd::Unfinished,
+            end => end,
+        })
+    }
+
+    async fn run_saved_steps(&self, plan: &Plan) -> Result<ReconcileEnd, SavedApplyError> {
         if plan.is_idle() {
             saved::check_health_unchanged(self.world, plan).await?;
             (self.on_event)(ReconcileEvent::Planned(plan));

@@ -300,7 +300,7 @@ pub struct Omission {
 }
 
 impl Omission {
-    /// Returns false for the password of a declared user, which the next plan sets.
+    /// Returns false for the password of a declared user, which a later step sets.
     pub fn needs_attention(&self, declared_users: &BTreeSet<String>) -> bool {
         self.password_of.as_ref().is_none_or(|user| !declared_users.contains(user))
     }

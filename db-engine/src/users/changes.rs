@@ -26,6 +26,10 @@ pub struct UserChange {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum UserCondition {
+    /// The user exists. The statement gives a new user the password in this Secret.
+    Exists {
+        secret: String,
+    },
     /// The database accepts the password in this Secret.
     LogsIn {
         secret: String,
@@ -39,6 +43,7 @@ impl UserCondition {
     /// Describes the condition as a clause for messages.
     pub fn describe(&self) -> &'static str {
         match self {
+            Self::Exists { .. } => "the database lists the user",
             Self::LogsIn { .. } => "the user can log in with the password",
             Self::Holds(_) => "the database lists the privileges",
             Self::Lacks(_) => "the database no longer lists the privileges",
@@ -57,6 +62,7 @@ impl UserCondition {
             return (*self != Self::Absent).then(|| format!("user `{user}` does not exist"));
         };
         match self {
+            Self::Exists { .. } => None,
             Self::Absent => Some(format!("user `{user}` still exists")),
             Self::LogsIn { secret } => match password {
                 PasswordStatus::Accepted => None,
@@ -119,6 +125,26 @@ impl UserChanges<'_> {
         changes
     }
 
+    /// Returns the changes that admit a user whose state is unknown. The executor skips each change
+    /// whose condition already holds. `has_database` is whether a grant on a database can succeed.
+    pub fn to_admit(self, spec: &UserSpec, has_database: impl Fn(&str) -> bool) -> Vec<UserChange> {
+        let Self { engine, user, existing } = self;
+        let reason = "clients must be able to log in before the Service opens";
+
+        let title = format!("create user `{user}`, unless the backup has it");
+        let mut changes =
+            vec![UserChange { title, reason: reason.to_owned(), ..self.create(&spec.secret) }];
+        changes.push(self.set_password(&spec.secret, reason));
+
+        let mut wanted = BTreeSet::new();
+        for (database, access) in spec.access.iter().filter(|(database, _)| has_database(database))
+        {
+            wanted.extend(engine.privileges(database, *access, existing));
+        }
+        changes.extend(self.grant(wanted.iter(), "the stack declares this access"));
+        changes
+    }
+
     /// Returns the changes that drop the user, if it exists.
     pub fn to_drop(self) -> Vec<UserChange> {
         let Self { engine, user, existing } = self;
@@ -144,7 +170,7 @@ impl UserChanges<'_> {
             title: format!("create user `{}` with the password in Secret `{secret}`", self.user),
             reason: "the stack declares the user, and it does not exist".to_owned(),
             statement: self.engine.create_user(self.user, secret),
-            condition: UserCondition::LogsIn { secret: secret.to_owned() },
+            condition: UserCondition::Exists { secret: secret.to_owned() },
         }
     }
 
@@ -154,13 +180,17 @@ impl UserChanges<'_> {
             PasswordStatus::SecretMissing => "this plan generates a new password",
             _ => return None,
         };
-        Some(UserChange {
+        Some(self.set_password(secret, reason))
+    }
+
+    fn set_password(self, secret: &str, reason: &str) -> UserChange {
+        UserChange {
             name: "password".to_owned(),
             title: format!("set the password of user `{}` from Secret `{secret}`", self.user),
             reason: reason.to_owned(),
             statement: self.engine.change_password(self.user, secret),
             condition: UserCondition::LogsIn { secret: secret.to_owned() },
-        })
+        }
     }
 
     fn grant<'a>(

@@ -142,7 +142,7 @@ fn has_changes(plan: &Plan) -> bool {
     match plan.purpose {
         PlanPurpose::Refresh => !plan.drift.is_empty(),
         PlanPurpose::Apply | PlanPurpose::Destroy | PlanPurpose::Adopt | PlanPurpose::Forget => {
-            !plan.steps.is_empty()
+            !plan.steps.is_empty() || !plan.skipped.is_empty()
         }
     }
 }

@@ -130,6 +130,11 @@ fn address_page(
     let is_in_address = |key| parts.get(key).is_some_and(|part| address.matches(key, part));
     let objects = desired.objects.iter().filter(|(key, _)| is_in_address(*key));
     let objects: Vec<_> = objects.map(|(key, object)| (key, object.summary.as_str())).collect();
+    if let Address::Content(content) = address
+        && let Some(page) = render::explain::content(&stack, content, &objects)
+    {
+        return Ok(page);
+    }
     if objects.is_empty() {
         let message = format!("{} does not declare {address}", options.stack.display());
         return Err(CommandError::new(

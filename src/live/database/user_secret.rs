@@ -45,6 +45,12 @@ fn parse(found: &Value, scope: &DatabaseScope) -> Result<UserSecret, Unsupported
     let password = secret::decode_text(found, "password").map_err(|defect| {
         Unsupported::new(defect.to_string(), "put the user's password in the key `password`")
     })?;
+    if password.is_empty() {
+        return Err(Unsupported::new(
+            "has an empty `password`",
+            "put the user's password in that key",
+        ));
+    }
     // An application receives the newline too, and could not log in.
     if password.ends_with(['\n', '\r']) {
         let help = "create the Secret from a file without a trailing newline";

@@ -4,7 +4,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
-use crate::desired::members::password::endpoint_of;
+use crate::desired::members::password::{address_data, endpoint_of};
 
 /// Some TDengine releases accept at most 16 characters. With one fixed character, a password has
 /// about 89 random bits.
@@ -23,12 +23,9 @@ pub(crate) fn with_password(manifest: &Value, user: &str) -> Result<Value, Rando
     let password = generate()?;
     let endpoint = endpoint_of(manifest);
     let mut manifest = manifest.clone();
-    manifest["data"] =
-        json!({ "user": STANDARD.encode(user), "password": STANDARD.encode(password) });
-    if let Some((host, port)) = endpoint.and_then(|endpoint| endpoint.rsplit_once(':')) {
-        manifest["data"]["host"] = json!(STANDARD.encode(host));
-        manifest["data"]["port"] = json!(STANDARD.encode(port));
-    }
+    manifest["data"] = endpoint.map_or_else(|| json!({}), address_data);
+    manifest["data"]["user"] = json!(STANDARD.encode(user));
+    manifest["data"]["password"] = json!(STANDARD.encode(password));
     Ok(manifest)
 }
 

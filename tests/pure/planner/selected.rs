@@ -16,7 +16,7 @@ fn address(text: &str) -> Address {
     text.parse().unwrap()
 }
 
-fn target(text: &str) -> Selection {
+pub(super) fn target(text: &str) -> Selection {
     Selection { targets: vec![address(text)], ..Selection::default() }
 }
 

@@ -8,6 +8,7 @@ use tsinfra::plan::rule::Rule;
 use tsinfra::plan::step::Until;
 use tsinfra::sandbox::{SimUser, SimUsers};
 
+use super::selected::{exclude, plan_selection, target};
 use super::*;
 
 const IOTDB: &str = r#"
@@ -28,6 +29,8 @@ durability = "async"
 database.meters = {}
 "#;
 const INGEST: &str = "user.ingest.credentials = { secret = \"ingest-login\", generate = true }\n";
+const GRAFANA: &str =
+    "user.grafana.credentials = { secret = \"grafana-login\", generate = true }\n";
 const WRITES: &str = "user.ingest.write = [\"meters\"]\n";
 const READS: &str = "user.ingest.read = [\"meters\"]\n";
 
@@ -172,17 +175,78 @@ fn community_edition_of_another_image_gets_no_user_with_access() {
     let image = "image.repository = \"registry.example/tdengine\"\n";
     let (world, stack) = created(&[TDENGINE, image, INGEST, READS]);
     assert_eq!(users(&world), SimUsers::new());
-    let refusals = plan(&world, &stack).refusals;
+    let refusals = plan(&world, &stack).skipped;
     let [refusal] = &refusals[..] else { panic!("{refusals:#?}") };
     assert!(refusal.reason.contains("does not enforce privileges"), "{refusal:#?}");
 }
 
 #[test]
-fn access_to_a_missing_database_is_refused() {
-    let stack = declared(&[KWDB, INGEST, "user.ingest.read = [\"metres\"]"]);
-    let refusals = plan(&sandbox(), &stack).refusals;
-    let [refusal] = &refusals[..] else { panic!("{refusals:#?}") };
-    assert_eq!((refusal.rule, &*refusal.address), (Rule::Database, "cluster.db.user.ingest"));
+fn access_to_a_missing_database_costs_only_that_user() {
+    let (world, stack) = created(&[KWDB, GRAFANA, INGEST, "user.ingest.read = [\"metres\"]"]);
+    assert_eq!(Vec::from_iter(users(&world).keys()), ["grafana"]);
+
+    let skipped = plan(&world, &stack).skipped;
+    let [entry] = &skipped[..] else { panic!("{skipped:#?}") };
+    assert_eq!((entry.rule, &*entry.address), (Rule::Database, "cluster.db.user.ingest"));
+}
+
+#[test]
+fn selection_takes_one_user_with_its_secret() {
+    let stack = declared(&[IOTDB, GRAFANA, INGEST, WRITES, "database.meters = {}\n"]);
+
+    for (selection, user, objects) in [
+        (target("cluster.db.user.ingest"), "ingest", ["ingest-login"]),
+        (target("cluster.db.user.grafana"), "grafana", ["grafana-login"]),
+        (exclude("cluster.db.user.grafana"), "ingest", ["ingest-login"]),
+        (exclude("cluster.db.user.ingest"), "grafana", ["grafana-login"]),
+    ] {
+        let (world, _) = created(&[IOTDB]);
+        let plan = plan_selection(&world, &stack, PlanPurpose::Apply, &selection);
+        let changed = Vec::from_iter(plan.user_changes().into_keys().map(|it| it.name));
+        assert_eq!(changed, [user], "{selection:?}");
+        assert_eq!(Vec::from_iter(plan.changes.keys().map(|key| &key.name)), objects);
+
+        assert!(run(&world, &plan).is_complete(&plan));
+        assert_eq!(Vec::from_iter(users(&world).keys()), [user]);
+    }
+}
+
+#[test]
+fn refusal_of_a_database_stays_with_its_statement() {
+    let with_ttl = |ttl: &str, more: &str| {
+        declared(&[IOTDB, &format!("database.meters = {{ ttl = \"{ttl}\" }}\n"), more])
+    };
+    let world = sandbox();
+    apply_all(&world, &with_ttl("30d", ""));
+    let stack = with_ttl("7d", "database.other = {}\n");
+
+    for (selection, is_refused) in [
+        (target("cluster.db"), true),
+        (target("cluster.db.database.meters"), true),
+        (exclude("cluster.db.database.other"), true),
+        (target("cluster.db.database.other"), false),
+        (exclude("cluster.db.database.meters"), false),
+    ] {
+        let plan = plan_selection(&world, &stack, PlanPurpose::Apply, &selection);
+        let deletes = plan.steps.values().any(|step| step.effect.deletes_data());
+        assert_eq!((!plan.refusals.is_empty(), deletes), (is_refused, is_refused), "{selection:?}");
+        assert!(!plan.steps.is_empty(), "{selection:?}");
+    }
+}
+
+#[test]
+fn forgotten_user_keeps_its_login() {
+    let (world, _) = created(&[IOTDB, INGEST, WRITES]);
+    let (before, without) = (users(&world), declared(&[IOTDB]));
+
+    let selection = target("cluster.db.user.ingest");
+    let forget = plan_selection(&world, &without, PlanPurpose::Forget, &selection);
+    assert!(run(&world, &forget).is_complete(&forget));
+
+    let later = plan(&world, &without);
+    assert!(later.is_empty() && later.refusals.is_empty(), "{later:#?}");
+    assert_eq!(users(&world), before);
+    assert!(world.snapshot().get(&secret()).is_some());
 }
 
 #[test]

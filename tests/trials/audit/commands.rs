@@ -53,6 +53,13 @@ impl Command {
         let pool = dice.pick(names(&site.document["cluster"][&name]["pool"]));
         let pool = format!("{cluster}.pool.{pool}");
 
+        let mut contents = Vec::new();
+        for kind in ["user", "database"] {
+            let declared = site.document["cluster"][&name][kind].as_object();
+            let first = declared.and_then(|all| all.keys().next());
+            contents.extend(first.map(|content| format!("{cluster}.{kind}.{content}")));
+        }
+
         let world = site.sandbox.snapshot();
         let pods = world.keys_of(Kind::Pod);
         let Some(member) = dice.any(&pods) else { return Self::Apply };
@@ -61,7 +68,7 @@ impl Command {
 
         match dice.below(26) {
             0..=5 => Self::Apply,
-            6 | 7 => Self::Target(dice.pick([cluster, pool])),
+            6 | 7 => Self::Target(dice.pick([vec![cluster, pool], contents].concat())),
             8 | 9 => Self::Exclude(cluster),
             10 | 11 => Self::Restart(dice.pick([cluster, pool, member.name.clone()])),
             12 => Self::Replace(failed.name.clone()),

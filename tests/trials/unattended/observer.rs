@@ -116,15 +116,22 @@ impl World for ObservedWorld<'_> {
     async fn missing_permissions(&self, permissions: &Permissions) -> Vec<Permission> {
         let Some(rules) = &self.rules else { return Vec::new() };
         let missing = permissions.iter().filter(|(it, names)| {
-            let names = (*names).clone();
-            let needed = PolicyRule {
-                group: it.group,
-                resource: it.resource,
-                verbs: vec![it.verb],
-                names,
-                why: Vec::new(),
+            let is_granted = |name: Option<&String>| {
+                let needed = PolicyRule {
+                    group: it.group,
+                    resource: it.resource,
+                    verbs: vec![it.verb],
+                    names: name.into_iter().cloned().collect(),
+                    why: Vec::new(),
+                };
+                rules.iter().any(|rule| rule.covers(&needed))
             };
-            !rules.iter().any(|rule| rule.covers(&needed))
+            // Kubernetes authorizes each object separately, so a different rule may grant each name.
+            if names.is_empty() {
+                !is_granted(None)
+            } else {
+                !names.iter().map(Some).all(is_granted)
+            }
         });
         missing.map(|(it, _)| it.clone()).collect()
     }

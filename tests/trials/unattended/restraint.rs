@@ -345,3 +345,19 @@ fn pause_stops_a_repair_in_progress_and_resume_finishes_it() {
     assert!(!site.runs(1).is_empty());
     site.assert_converged();
 }
+
+#[test]
+fn rotated_password_is_set_only_if_allowed() {
+    for (allow, statements) in [(RotatePasswords, 1), (RestoreObjects, 0)] {
+        let user = "[cluster.db]\nuser.ingest.credentials = { secret = \"ingest-login\" }";
+        let mut site =
+            Site::new(stack_text("kaiwudb", "csi", &[allow]).replace("[cluster.db]", user));
+        for user in site.cluster.users.values_mut().flat_map(|users| users.values_mut()) {
+            user.password = "the previous password".to_owned();
+        }
+
+        let performed = site.runs(3);
+        assert_eq!(performed.len(), statements, "{}", site.log.join("\n"));
+        assert_eq!(site.plan().steps.len(), 1 - statements);
+    }
+}

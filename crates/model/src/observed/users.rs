@@ -20,7 +20,10 @@ impl UserScope {
     pub fn for_condition(database: &DatabaseScope, user: &str, condition: &UserCondition) -> Self {
         let secret = match condition {
             UserCondition::LogsIn { secret } => Some(secret.clone()),
-            UserCondition::Holds(_) | UserCondition::Lacks(_) | UserCondition::Absent => None,
+            UserCondition::Exists { .. }
+            | UserCondition::Holds(_)
+            | UserCondition::Lacks(_)
+            | UserCondition::Absent => None,
         };
         let users = [(user.to_owned(), secret)].into();
         Self { database: database.clone(), users, queries_database: true }

@@ -1,6 +1,7 @@
 //! Partial plans. `--target` keeps the selected steps and their dependencies, and `--exclude` drops
 //! the selected steps and their dependents. The remaining steps keep their order.
 
+pub mod content;
 pub mod destroy;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,6 +10,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use self::content::{ContentAddress, ContentKind, ContentSteps};
 use super::fix::{Fix, StackChange};
 use super::graph::StepGraph;
 use super::rule::Rule;
@@ -29,6 +31,8 @@ pub enum Address {
     Module(String),
     /// One object, written as in plans.
     Object(ObjectKey),
+    /// A user with its generated Secret, or a database.
+    Content(ContentAddress),
 }
 
 impl fmt::Display for Address {
@@ -37,14 +41,15 @@ impl fmt::Display for Address {
             Self::ObjectOwner(part) => part.fmt(f),
             Self::Module(name) => f.write_str(&module_address(name)),
             Self::Object(key) => key.fmt(f),
+            Self::Content(content) => content.fmt(f),
         }
     }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "not a valid address.\nUse cluster.NAME, cluster.NAME.pool.POOL, storage.TIER, \
-     module.NAME,\nor an object such as Service/tsdb/history"
+    "not a valid address.\nUse cluster.NAME, cluster.NAME.pool.POOL, cluster.NAME.user.USER,\n\
+     cluster.NAME.database.DATABASE, storage.TIER, module.NAME,\nor an object such as Service/tsdb/history"
 )]
 pub struct ParseAddressError;
 
@@ -57,6 +62,9 @@ impl FromStr for Address {
         }
         if let Some(names) = module(text) {
             return Ok(Self::Module(names));
+        }
+        if let Some(content) = ContentAddress::parse(text) {
+            return Ok(Self::Content(content));
         }
         text.parse().map(Self::Object).map_err(|_| ParseAddressError)
     }
@@ -75,6 +83,14 @@ pub struct ObjectOwner {
     pub cluster: Option<String>,
     pub pool: Option<String>,
     pub tier: Option<String>,
+    /// The application user whose generated Secret this is.
+    pub user: Option<String>,
+}
+
+impl ObjectOwner {
+    fn user_address(&self) -> Option<ContentAddress> {
+        Some(ContentAddress::new(self.cluster.as_ref()?, ContentKind::User, self.user.as_ref()?))
+    }
 }
 
 /// The cluster, pool and tier of every object that a plan may affect.
@@ -99,6 +115,7 @@ impl Address {
                 owner.cluster.iter().chain(&owner.tier).any(|name| is_in_module(name, module))
             }
             Self::Object(object) => object == key,
+            Self::Content(content) => owner.user_address().as_ref() == Some(content),
         }
     }
 
@@ -108,7 +125,8 @@ impl Address {
             _ if self == other => true,
             (
                 Self::ObjectOwner(ResourceAddress::Cluster(cluster)),
-                Self::ObjectOwner(ResourceAddress::Pool(of, _)),
+                Self::ObjectOwner(ResourceAddress::Pool(of, _))
+                | Self::Content(ContentAddress { cluster: of, .. }),
             ) => cluster == of,
             (
                 Self::Module(module),
@@ -117,6 +135,7 @@ impl Address {
                     | ResourceAddress::Pool(name, _)
                     | ResourceAddress::Tier(name),
                 )
+                | Self::Content(ContentAddress { cluster: name, .. })
                 | Self::Module(name),
             ) => is_in_module(name, module),
             (_, Self::Object(key)) => owners.get(key).is_some_and(|owner| self.matches(key, owner)),
@@ -188,20 +207,23 @@ impl Selection {
 
     /// Rejects an address that matches nothing. It is probably a typo, which is dangerous with
     /// `--exclude`. `flags` are the names of the target flag and the exclude flag, for the error
-    /// message.
+    /// message. `contents` are the users and the databases that the command can select.
     pub fn check(
         &self,
         owners: &ObjectOwners,
+        contents: &BTreeSet<ContentAddress>,
         flags: [&'static str; 2],
     ) -> Result<(), UnknownAddress> {
         let flagged = self.targets.iter().map(|target| (flags[0], target));
         let mut flagged = flagged.chain(self.excludes.iter().map(|one| (flags[1], one)));
-        let matches_nothing =
-            |address: &Address| !owners.iter().any(|(key, owner)| address.matches(key, owner));
+        let matches_nothing = |address: &Address| match address {
+            Address::Content(content) => !contents.contains(content),
+            _ => !owners.iter().any(|(key, owner)| address.matches(key, owner)),
+        };
         match flagged.find(|(_, address)| matches_nothing(address)) {
             Some((flag, address)) => {
                 let address = address.to_string();
-                let near = near(&address, owners);
+                let near = near(&address, owners, contents);
                 Err(UnknownAddress { flag, address, near })
             }
             None => Ok(()),
@@ -217,7 +239,7 @@ impl Selection {
         }
         let kept = self.selected_steps(&plan, owners);
         let (steps, refusals) = (plan.steps.len(), plan.refusals.len());
-        plan.steps.retain(|id, _| kept.contains(id));
+        content::retain_steps(&mut plan.steps, &kept);
         let all_changes: BTreeSet<ObjectKey> = plan.changes.keys().cloned().collect();
         let left =
             |plan: &Plan, key: &ObjectKey| is_performed(&plan.steps, key, &plan.changes[key]);
@@ -227,9 +249,12 @@ impl Selection {
             .collect();
         plan.changes.retain(|key, _| changes.contains(key));
         plan.conflicts.retain(|conflict| changes.contains(&conflict.object));
-        let keeps_refusal = |entry: &Refusal| self.keeps_refusal(entry, &plan.steps, owners);
+        let keeps_refusal = |entry: &Refusal| self.keeps_refusal(entry, &plan, owners);
         plan.refusals =
             plan.refusals.iter().filter(|entry| keeps_refusal(entry)).cloned().collect();
+        plan.skipped.retain(|entry| {
+            entry.address.parse().is_ok_and(|address| self.includes(&address, owners))
+        });
         let text = |addresses: &[Address]| addresses.iter().map(Address::to_string).collect();
         plan.selection = Some(PlanSelection {
             target: text(&self.targets),
@@ -243,7 +268,7 @@ impl Selection {
     /// True if [`Self::filter_plan`] would keep every step and every refusal of a plan.
     pub fn keeps_all(&self, plan: &Plan, owners: &ObjectOwners) -> bool {
         self.selected_steps(plan, owners).len() == plan.steps.len()
-            && plan.refusals.iter().all(|entry| self.keeps_refusal(entry, &plan.steps, owners))
+            && plan.refusals.iter().all(|entry| self.keeps_refusal(entry, plan, owners))
     }
 
     /// Returns whether `--target` and `--exclude` select an object directly, not as a dependency of
@@ -251,6 +276,13 @@ impl Selection {
     pub fn selects(&self, key: &ObjectKey, owners: &ObjectOwners) -> bool {
         let named = |addresses: &[Address]| matches_any(addresses, key, owners);
         (self.targets.is_empty() || named(&self.targets)) && !named(&self.excludes)
+    }
+
+    /// True if the selection has everything that an address matches.
+    fn includes(&self, address: &Address, owners: &ObjectOwners) -> bool {
+        let covers =
+            |addresses: &[Address]| addresses.iter().any(|one| one.covers(address, owners));
+        (self.targets.is_empty() || covers(&self.targets)) && !covers(&self.excludes)
     }
 
     /// Returns the current names of the clusters of which the selection includes a pool or a
@@ -265,7 +297,16 @@ impl Selection {
 
     fn selected_steps(&self, plan: &Plan, owners: &ObjectOwners) -> BTreeSet<StepId> {
         let (steps, names) = (&plan.steps, &plan.inventory.pools);
+        let content_of = |step: &Step| {
+            plan.content_of(step).or_else(|| owners.get(step.action.object()?)?.user_address())
+        };
+        let contents = steps.iter().filter_map(|(id, step)| Some((id, content_of(step)?)));
+        let contents = ContentSteps(contents.collect());
+
         let is_of = |addresses: &[Address], step: &Step| {
+            if content_of(step).is_some_and(|found| addresses.contains(&Address::Content(found))) {
+                return true;
+            }
             let cluster = step
                 .database()
                 .map(|name| Address::ObjectOwner(ResourceAddress::cluster(&plan.called(name))));
@@ -287,13 +328,15 @@ impl Selection {
                 || siblings.any(|key| self.excludes.contains(&Address::Object(key)))
         };
         let graph = StepGraph::new(steps);
-        let dropped = graph.with_dependents(steps.keys().filter(|id| is_excluded(&steps[*id])));
+        let excluded = steps.keys().filter(|id| is_excluded(&steps[*id])).cloned().collect();
+        let dropped = contents.closure(&excluded, |roots| graph.with_dependents(roots));
         let mut kept: BTreeSet<StepId> = steps.keys().cloned().collect();
         kept.retain(|id| !dropped.contains(id));
         if !self.targets.is_empty() {
             // Excluded steps do not pull in their dependencies.
             kept.retain(|id| is_of(&self.targets, &steps[id]));
-            kept = graph.with_dependencies(&kept);
+            kept = contents.closure(&kept, |roots| graph.with_dependencies(roots));
+            kept.retain(|id| !dropped.contains(id));
             // The lock and the state are in the namespace.
             let namespace = StepId::from(StepName::Create(&ObjectKey::cluster_scoped(
                 Kind::Namespace,
@@ -323,12 +366,21 @@ impl Selection {
     /// Returns whether a refusal stays in a partial plan. A refusal is dropped only if the plan
     /// omits the whole cluster, pool or object that it concerns, or the moves that it concerns. A
     /// refusal that concerns no cluster stays as long as any step remains.
-    fn keeps_refusal(
-        &self,
-        entry: &Refusal,
-        steps: &BTreeMap<StepId, Step>,
-        owners: &ObjectOwners,
-    ) -> bool {
+    fn keeps_refusal(&self, entry: &Refusal, plan: &Plan, owners: &ObjectOwners) -> bool {
+        let steps = &plan.steps;
+        if let Some(content) = ContentAddress::parse(&entry.address) {
+            let is_changed =
+                steps.values().any(|step| plan.content_of(step).as_ref() == Some(&content));
+            let (kind, address) = (content.kind, Address::Content(content));
+            if is_changed || self.includes(&address, owners) {
+                return true;
+            }
+            // The refusal of a database can also concern the steps of its members.
+            if kind == ContentKind::User || is_about_statement(entry) {
+                return false;
+            }
+        }
+
         let mut catch_ups = steps.values().filter_map(Step::catch_up_before);
         if entry.rule == Rule::UncleanStop && !catch_ups.any(|groups| groups.moves_replicas()) {
             return false;
@@ -375,8 +427,16 @@ pub fn refusal_subject(entry: &Refusal, owners: &ObjectOwners) -> Option<Address
         Address::ObjectOwner(ResourceAddress::Pool(cluster, _)) if concerns_all_pools(entry) => {
             Some(Address::ObjectOwner(ResourceAddress::cluster(&cluster)))
         }
+        Address::Content(ContentAddress { cluster, .. }) => {
+            Some(Address::ObjectOwner(ResourceAddress::Cluster(cluster)))
+        }
         Address::ObjectOwner(cluster_part) => Some(Address::ObjectOwner(cluster_part)),
     }
+}
+
+/// True if a refusal concerns only a statement about its database, and no loss of members.
+fn is_about_statement(entry: &Refusal) -> bool {
+    matches!(entry.rule, Rule::Consent | Rule::Protected)
 }
 
 /// True if the other pools would start without the seed nodes or the data of the refused pool.
@@ -497,8 +557,8 @@ fn is_performed(steps: &BTreeMap<StepId, Step>, key: &ObjectKey, change: &Change
 
 /// Suggests replacements for a mistyped address: the closest valid address, or else the first few
 /// addresses in the stack.
-fn near(typed: &str, owners: &ObjectOwners) -> Vec<String> {
-    let mut all: BTreeSet<Address> = BTreeSet::new();
+fn near(typed: &str, owners: &ObjectOwners, contents: &BTreeSet<ContentAddress>) -> Vec<String> {
+    let mut all = BTreeSet::from_iter(contents.iter().cloned().map(Address::Content));
     for (key, owner) in owners {
         if let Some(cluster) = &owner.cluster {
             let pool = owner.pool.iter().map(|pool| ResourceAddress::pool(cluster, pool));

@@ -59,6 +59,7 @@ pub enum Repair {
     ReplaceMember,
     ExpandVolumes,
     RenewCertificates,
+    RotatePasswords,
     PlaceDatabases,
     SeparateReplicas,
     Backup,
@@ -66,13 +67,14 @@ pub enum Repair {
 }
 
 impl Repair {
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 11] = [
         Self::RestoreObjects,
         Self::FinishApproved,
         Self::RestartStuck,
         Self::ReplaceMember,
         Self::ExpandVolumes,
         Self::RenewCertificates,
+        Self::RotatePasswords,
         Self::PlaceDatabases,
         Self::SeparateReplicas,
         Self::Backup,
@@ -87,6 +89,7 @@ impl Repair {
             Self::ReplaceMember => "replace-member",
             Self::ExpandVolumes => "expand-volumes",
             Self::RenewCertificates => "renew-certificates",
+            Self::RotatePasswords => "rotate-passwords",
             Self::PlaceDatabases => "place-databases",
             Self::SeparateReplicas => "separate-replicas",
             Self::Backup => "backup",

@@ -140,6 +140,7 @@ impl PlanDraft {
             changes: self.changes,
             steps: self.steps.build(),
             refusals: self.findings.refusals.into_iter().collect(),
+            skipped: self.findings.skipped.into_iter().collect(),
             conflicts: self.findings.conflicts.into_iter().collect(),
             impacts: self.impacts,
             layouts: BTreeMap::new(),

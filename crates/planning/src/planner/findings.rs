@@ -35,6 +35,8 @@ pub type NoteSubjects = BTreeMap<Note, BTreeSet<NoteSubject>>;
 #[must_use]
 pub struct Findings {
     pub refusals: BTreeSet<Refusal>,
+    /// See [`tsinfra_model::plan::Plan::skipped`].
+    pub skipped: BTreeSet<Refusal>,
     /// Notes in the order in which they were first added.
     pub notes: Vec<Note>,
     /// A partial plan omits a note if it includes none of its subjects.
@@ -149,6 +151,13 @@ impl Findings {
         self.refusals.insert(Refusal { address, rule, reason, help, consents, fixes });
     }
 
+    /// Reports a part of the stack that the plan leaves unchanged. The rest of the plan applies.
+    pub fn skip(&mut self, address: impl ToString, rule: Rule, refusal: RefusalDraft) {
+        let RefusalDraft { reason, help, consents, fixes, .. } = refusal;
+        let address = address.to_string();
+        self.skipped.insert(Refusal { address, rule, reason, help, consents, fixes });
+    }
+
     /// Returns true if the user has given `consent`, and then records that the plan uses it.
     pub fn use_consent(&mut self, input: &PlanInput<'_>, consent: &str) -> bool {
         let is_given = input.has_consent(consent);
@@ -243,6 +252,7 @@ impl Findings {
     /// directly.
     pub fn merge(&mut self, mut later: Self) {
         self.refusals.extend(later.refusals);
+        self.skipped.extend(later.skipped);
         for note in later.notes {
             let subjects = later.note_subjects.remove(&note);
             self.note_about(subjects.unwrap_or_else(|| [NoteSubject::Stack].into()), note);

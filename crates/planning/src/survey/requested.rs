@@ -43,7 +43,7 @@ pub async fn restart(
         }
     };
     let selection = Selection { targets, ..Selection::default() };
-    selection.check(&parts, ["the address"; 2])?;
+    selection.check(&parts, &BTreeSet::new(), ["the address"; 2])?;
     let sets =
         desired.clusters.values().flat_map(|cluster| &cluster.pools).map(|pool| &pool.stateful_set);
     let is_named = |set: &&_| {

@@ -8,6 +8,7 @@ use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::stack::Stack;
 
 use crate::desired::members;
+use crate::model::users::managed;
 
 /// Returns the users that the stack declares, and those that an earlier apply has declared. Only an
 /// apply changes users, so that a user's Secret never blocks a restart or a replacement.
@@ -17,10 +18,9 @@ pub(super) fn scopes(stack: &Stack, observed: &Observed, operation: &Operation) 
     }
     let mut scopes = Vec::new();
     for cluster in stack.clusters.values() {
-        let state = observed.inventory.as_ref().and_then(|state| state.clusters.get(&cluster.name));
         let mut users = BTreeMap::new();
-        for name in state.into_iter().flat_map(|state| &state.users) {
-            users.insert(name.clone(), None);
+        for name in managed(stack, observed, &cluster.name) {
+            users.insert(name.to_owned(), None);
         }
         for (name, user) in &cluster.users {
             users.insert(name.clone(), Some(user.secret.clone()));

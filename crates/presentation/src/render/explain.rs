@@ -4,6 +4,9 @@ use tsinfra_language::diagnostics::ErrorCode;
 use tsinfra_language::keys::{KeyEntry, Topic};
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::plan::rule::Rule;
+use tsinfra_model::plan::selection::content::{ContentAddress, ContentKind};
+use tsinfra_model::stack::Stack;
+use tsinfra_model::stack::addresses::ResourceAddress;
 
 use super::keys::shape;
 use super::text::{count, paragraph, wrap};
@@ -97,4 +100,43 @@ pub fn object_list(address: &str, objects: &[(&ObjectKey, &str)]) -> String {
         text.push_str(&paragraph(&format!("{key}: {summary}"), "  ", "      "));
     }
     text
+}
+
+/// Describes a user or a database, with its Kubernetes objects. Returns `None` if the stack does not
+/// declare it.
+pub fn content(
+    stack: &Stack,
+    address: &ContentAddress,
+    objects: &[(&ObjectKey, &str)],
+) -> Option<String> {
+    let original = stack.renames.original_address(&ResourceAddress::cluster(&address.cluster));
+    let cluster = stack.clusters.get(original.name())?;
+
+    let mut lines = Vec::new();
+    match address.kind {
+        ContentKind::User => {
+            let user = cluster.users.get(&address.name)?;
+            lines.push(format!("password: from Secret `{}`", user.secret));
+            for (database, access) in &user.access {
+                lines.push(format!("{}: database `{database}`", access.as_str()));
+            }
+        }
+        ContentKind::Database => {
+            let database = cluster.databases.get(&address.name)?;
+            for (option, value) in &database.options {
+                lines.push(format!("{option}: {value}"));
+            }
+            for pool in &database.pools {
+                lines.push(format!("pool: {}", stack.pool_address(&cluster.name, pool)));
+            }
+            for (name, user) in &cluster.users {
+                let access = user.access.get(&address.name);
+                lines.extend(access.map(|access| format!("{}: user `{name}`", access.as_str())));
+            }
+        }
+    }
+    lines.extend(objects.iter().map(|(key, summary)| format!("{key}: {summary}")));
+
+    let heading = format!("{address}: a {} in {}\n\n", address.kind.word(), cluster.engine.title());
+    Some(heading + &String::from_iter(lines.iter().map(|line| paragraph(line, "  ", "      "))))
 }

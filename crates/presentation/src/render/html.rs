@@ -18,7 +18,7 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use maud::{Markup, PreEscaped, html};
 use sha2::{Digest as _, Sha256};
-use tsinfra_model::plan::Plan;
+use tsinfra_model::plan::{Plan, Refusal};
 use words::prose;
 
 use super::text::escape_untrusted;
@@ -74,7 +74,8 @@ fn body(plan: &Plan, full: bool) -> Markup {
         main {
             (layout::section(plan))
             (summary::impact(plan))
-            (refusals(plan))
+            (refusals("refusals", "Refusals", &plan.refusals))
+            (refusals("skipped", super::plan::SKIPPED_HEADING, &plan.skipped))
             (notes(plan))
             (changes::drift(plan))
             (changes::state_updates(plan))
@@ -87,13 +88,13 @@ fn body(plan: &Plan, full: bool) -> Markup {
     }
 }
 
-fn refusals(plan: &Plan) -> Markup {
+fn refusals(id: &str, heading: &str, refusals: &[Refusal]) -> Markup {
     html! {
-        @if !plan.refusals.is_empty() {
-            section aria-labelledby="refusals" {
-                h2 #refusals { "Refusals" }
+        @if !refusals.is_empty() {
+            section aria-labelledby=(id) {
+                h2 id=(id) { (heading) }
                 ul.cards {
-                    @for refusal in &plan.refusals {
+                    @for refusal in refusals {
                         li.refusal {
                             h3 { code { (words::name(&refusal.address)) } " " span.rule { (refusal.rule) } }
                             p { (prose(&refusal.reason)) }

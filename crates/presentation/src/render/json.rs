@@ -30,7 +30,6 @@ pub const FORMAT_VERSION: &str = "1.19";
 /// Converts a plan to JSON. Values that look like secrets are redacted.
 pub fn plan(plan: &Plan) -> Value {
     let order = plan.order().unwrap_or_default();
-    let changes = plan.changes.iter().map(|(key, change)| resource_change(key, change));
     json!({
         "format_version": FORMAT_VERSION,
         "tsinfra_version": plan.basis.tsinfra,
@@ -40,9 +39,10 @@ pub fn plan(plan: &Plan) -> Value {
         "purpose": plan.purpose,
         "resource_drift": plan.drift.iter().map(drift).collect::<Vec<Value>>(),
         "moved": plan.moved.iter().map(moved).collect::<Vec<Value>>(),
-        "resource_changes": changes.collect::<Vec<Value>>(),
+        "resource_changes": resource_changes(plan),
         "steps": order.iter().map(|id| step(id, &plan.steps[*id])).collect::<Vec<Value>>(),
         "blocked": plan.refusals,
+        "skipped": plan.skipped,
         "conflicts": plan.conflicts,
         "regions": plan.impacts,
         "layouts": plan.layout_changes(),
@@ -55,7 +55,7 @@ pub fn plan(plan: &Plan) -> Value {
         "selection": plan.selection,
         "record_changes": plan.state_updates,
         "applyable": plan.refusals.is_empty() && plan.has_work(),
-        "complete": plan.refusals.is_empty() && plan.selection.is_none() && plan.follow_up.is_none(),
+        "complete": plan.refusals.is_empty() && plan.skipped.is_empty() && plan.selection.is_none() && plan.follow_up.is_none(),
         "errored": false,
     })
 }
@@ -78,11 +78,10 @@ fn follow_up(plan: &Plan) -> Option<Value> {
 
 fn forecast(stage: &Plan, number: usize) -> Value {
     let order = stage.order().unwrap_or_default();
-    let changes = stage.changes.iter().map(|(key, change)| resource_change(key, change));
 
     json!({
         "stage": number,
-        "resource_changes": Vec::from_iter(changes),
+        "resource_changes": resource_changes(stage),
         "steps": Vec::from_iter(order.iter().map(|id| step(id, &stage.steps[*id]))),
         "blocked": stage.refusals,
         "regions": stage.impacts,
@@ -133,6 +132,23 @@ fn fields(fields: &[FieldChange]) -> Vec<Value> {
         })
     };
     fields.iter().map(one).collect()
+}
+
+fn resource_changes(plan: &Plan) -> Vec<Value> {
+    let mut all =
+        Vec::from_iter(plan.changes.iter().map(|(key, change)| resource_change(key, change)));
+    for (user, change) in plan.user_changes() {
+        all.push(json!({
+            "address": user.to_string(),
+            "type": "User",
+            "namespace": plan.namespace,
+            "name": user.name,
+            "summary": change.summary,
+            "change": { "actions": actions(change.operation), "fields": [] },
+            "action_reason": change.reason,
+        }));
+    }
+    all
 }
 
 fn resource_change(key: &ObjectKey, change: &Change) -> Value {

@@ -10,8 +10,9 @@ use tsinfra_model::inventory::history::CommandKind;
 use tsinfra_model::k8s::object::{Kind, ObjectKey};
 use tsinfra_model::observed::DatabaseScope;
 use tsinfra_model::plan::drift::StateUpdateKind;
+use tsinfra_model::plan::selection::content::ContentAddress;
 use tsinfra_model::plan::{
-    Change, ChangeOperation, Connection, FieldChange, FieldConflict, Plan, PlanPurpose,
+    Change, ChangeOperation, Connection, FieldChange, FieldConflict, Plan, PlanPurpose, Refusal,
 };
 use tsinfra_model::stack::ResourceMove;
 
@@ -57,17 +58,19 @@ pub fn plan(plan: &Plan, style: Style) -> String {
         (style.detail == PlanDetail::Full, style.detail == PlanDetail::Outline);
     let shown = plan.changes.iter().filter(|(key, _)| !is_outline || key.kind == Kind::StatefulSet);
     let objects = shown.map(|(key, change)| object(plan, key, change, style));
+    let users = plan.user_changes();
     if plan.is_empty() {
         text.push_str(&no_changes(plan, style.paint));
         text.extend(objects);
         text.push_str(&notes(plan, style.paint));
         text.push_str(&partial(plan));
-        return text;
+        return text + &skipped(plan, style.paint);
     }
     text.push_str(&paragraph(&format!("{}:", heading(plan)), "", ""));
     text.push_str(&legend(plan, style.paint));
     text.push_str(&moved(plan));
     text.extend(objects);
+    text.extend(users.iter().map(|(address, change)| user(address, change, style.paint)));
     text.push_str(&conflicts(plan));
     let regions = plan.impacts.iter().map(|it| region_impact::format_impact(plan, it, is_full));
     let regions = String::from_iter(regions);
@@ -101,7 +104,7 @@ pub fn plan(plan: &Plan, style: Style) -> String {
     }
 
     // The refusals come last, where a terminal still shows them after a long plan.
-    text + &blocked(plan, style.paint)
+    text + &skipped(plan, style.paint) + &blocked(plan, style.paint)
 }
 
 /// Names the step to which the impact refers by its number.
@@ -113,6 +116,10 @@ fn irreversible_step(plan: &Plan) -> Option<String> {
 
 pub fn no_changes(plan: &Plan, paint: Paint) -> String {
     let stack = escape_untrusted(&truncate(&plan.stack, NAME_MAX));
+    if !plan.skipped.is_empty() && plan.missing.is_empty() {
+        let what = paint.strong("No changes");
+        return format!("{what} can be made to stack `{stack}`.\n");
+    }
     if plan.selection.is_some() && plan.missing.is_empty() {
         let what = paint.strong("No changes");
         return format!("{what} in the selected part of stack `{stack}`.\n");
@@ -145,6 +152,9 @@ pub fn no_changes(plan: &Plan, paint: Paint) -> String {
         }
         PlanPurpose::Adopt => {
             return format!("{what} There is nothing to adopt into stack `{stack}`.\n");
+        }
+        PlanPurpose::Forget if !plan.state_updates.is_empty() => {
+            return format!("{what} Only the state of stack `{stack}` will be updated.\n");
         }
         PlanPurpose::Forget => {
             return format!("{what} Stack `{stack}` does not manage any object at that address.\n");
@@ -270,9 +280,10 @@ fn sign(operation: ChangeOperation, paint: Paint) -> String {
 }
 
 fn legend(plan: &Plan, paint: Paint) -> String {
-    let used = OPERATIONS
-        .iter()
-        .filter(|(operation, _, _)| plan.changes.values().any(|c| c.operation == *operation));
+    let users = plan.user_changes();
+    let all = || plan.changes.values().chain(users.values());
+    let used =
+        OPERATIONS.iter().filter(|(operation, _, _)| all().any(|c| c.operation == *operation));
     let parts: Vec<String> =
         used.map(|(operation, _, word)| format!("{} {word}", sign(*operation, paint))).collect();
     match parts.as_slice() {
@@ -340,6 +351,20 @@ fn object(plan: &Plan, key: &ObjectKey, change: &Change, style: Style) -> String
     text
 }
 
+fn user(address: &ContentAddress, change: &Change, paint: Paint) -> String {
+    let line = escape_untrusted(&truncate(&address.to_string(), NAME_MAX));
+    let about = match change.operation {
+        ChangeOperation::Delete => format!("(because {})", change.reason),
+        _ => escape_untrusted(&change.summary),
+    };
+
+    let sign = sign(change.operation, paint);
+    if line.len() + about.len() + 6 > line_width() {
+        return format!("  {sign} {line}\n{}", paragraph(&about, "      ", "      "));
+    }
+    format!("  {sign} {line}  {}\n", paint.faint(&about))
+}
+
 /// Lists the renamed clusters, pools and tiers.
 fn moved(plan: &Plan) -> String {
     let line = |moved: &ResourceMove| paragraph(&renamed(moved), "  # ", "      ");
@@ -377,8 +402,23 @@ fn blocked(plan: &Plan, paint: Paint) -> String {
     if plan.refusals.is_empty() {
         return String::new();
     }
-    let mut text = format!("\n{}\n\n", paint.removed(&format!("{}:", refusals_heading(plan))));
-    for refusal in &plan.refusals {
+    refusal_list(&refusals_heading(plan), &plan.refusals, paint)
+}
+
+pub(super) const SKIPPED_HEADING: &str =
+    "Skipped; an apply makes all other changes, and exits with code 3";
+
+/// Lists the users that a plan leaves unchanged.
+pub fn skipped(plan: &Plan, paint: Paint) -> String {
+    if plan.skipped.is_empty() {
+        return String::new();
+    }
+    refusal_list(SKIPPED_HEADING, &plan.skipped, paint)
+}
+
+fn refusal_list(heading: &str, refusals: &[Refusal], paint: Paint) -> String {
+    let mut text = format!("\n{}\n\n", paint.removed(&format!("{heading}:")));
+    for refusal in refusals {
         let head = format!("{} ({})", refusal.address, refusal.rule);
         text.push_str(&paragraph(&head, "  ! ", "      "));
         text.push_str(&paragraph(&refusal.reason, "      ", "      "));

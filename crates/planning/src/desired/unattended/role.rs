@@ -65,6 +65,8 @@ fn is_needed(stack: &Stack, repair: Repair, resource: &str, verb: &str) -> bool 
             !matches!(phase, Some(KindPhase::Automation | KindPhase::Environment))
         }
         Repair::RestartStuck => identifies || restarts,
+        // The run only reads the Secrets, and sends statements.
+        Repair::RotatePasswords => false,
         Repair::PlaceDatabases => resource == EXEC,
         Repair::SeparateReplicas => identifies || restarts || resource == EXEC,
         Repair::RenewCertificates => {

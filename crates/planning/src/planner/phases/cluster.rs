@@ -45,7 +45,6 @@ pub(super) fn change_cluster(
     if let Some(request) = restore.as_ref().filter(|request| request.files.is_some()) {
         let verified = file_restore::steps(input, plan, cluster, request);
         admit_clients_after(input, plan, cluster, verified);
-        change_users(input, plan, cluster);
         return None;
     }
 
@@ -68,7 +67,6 @@ pub(super) fn change_cluster(
     let (opening, secured) = initial_password::before_clients(input, plan, cluster);
     plan.steps.order_after(opening, secured);
 
-    // Clients must not reach a database whose restore is not verified.
     if let Some(request) = &restore {
         joined.insert(login_id(cluster.name));
         let verified = restore::cluster(input, plan, cluster, request, joined);
@@ -77,7 +75,9 @@ pub(super) fn change_cluster(
 
     send_settings_first(input, plan, cluster);
     expand_volumes(input, plan, cluster);
-    change_users(input, plan, cluster);
+    if restore.is_none() {
+        change_users(input, plan, cluster);
+    }
     evacuation
 }
 
@@ -173,12 +173,16 @@ fn change_users(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterMo
     change_users::steps(input, plan, cluster, after);
 }
 
+/// Clients must not reach a database until its restore is verified, and their users can log in.
 fn admit_clients_after(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
     cluster: &ClusterModel<'_>,
-    step: StepId,
+    verified: StepId,
 ) {
+    let mut after = change_users::steps(input, plan, cluster, [verified.clone()].into());
+    after.insert(verified);
+
     let services = services::keys_for_clients(input.stack, cluster.declared);
-    plan.steps.order_after(services.iter().flat_map(reconcile_ids), [step]);
+    plan.steps.order_after(services.iter().flat_map(reconcile_ids), after);
 }

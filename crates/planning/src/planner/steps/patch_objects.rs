@@ -1,18 +1,20 @@
 //! Gives existing PVCs and generated passwords' Secrets the fields of their `patch`. New objects
-//! get the fields at their creation.
+//! get the fields at their creation. A user's Secret also follows the address of its cluster.
 
 use std::collections::BTreeSet;
 
 use serde_json::Value;
-use tsinfra_model::k8s::object::ObjectKey;
-use tsinfra_model::k8s::patch::{FieldEdit, merge_patch_of};
+use tsinfra_model::k8s::object::{ANNOTATION_ENDPOINT, ObjectKey};
+use tsinfra_model::k8s::patch::{FieldEdit, PatchedField, merge_patch_of};
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::effect::Effect;
-use tsinfra_model::plan::step::{Action, Step, StepName};
+use tsinfra_model::plan::step::{Action, Step, StepId, StepName};
 use tsinfra_model::plan::{Change, ChangeOperation, FieldChange};
+use tsinfra_model::stack::Cluster;
 
 use crate::desired::members::password;
-use crate::planner::draft::{PlanDraft, delete_id};
+use crate::desired::services;
+use crate::planner::draft::{PlanDraft, after_reconcile, delete_id};
 use crate::planner::facts::objects::ownership;
 use crate::planner::facts::storage::{claim_patches, expansion};
 use crate::planner::input::PlanInput;
@@ -38,9 +40,52 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft) {
             {
                 let edits = password::patched_fields(cluster, &key).edits(&live.value);
                 add_step(plan, &key, live, &edits);
+                update_address(input, plan, cluster, &key, live);
             }
         }
     }
+}
+
+/// Gives a user's Secret the host and the port of the client Service, once that Service has them.
+fn update_address(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    cluster: &Cluster,
+    key: &ObjectKey,
+    live: &LiveObject,
+) {
+    const BECAUSE: &str = "its `host` or its `port` is not that of the client Service";
+
+    let Some(old) = password::endpoint_of(&live.value) else { return };
+    let new = password::endpoint(input.stack, cluster);
+    if old == new || plan.steps.contains(&delete_id(key)) {
+        return;
+    }
+
+    let change = plan.changes.entry(key.clone()).or_insert_with(|| Change {
+        operation: ChangeOperation::Update,
+        reason: BECAUSE.to_owned(),
+        summary: "the password stays".to_owned(),
+        fields: Vec::new(),
+    });
+    let field = PatchedField::Annotation(ANNOTATION_ENDPOINT.to_owned());
+    change.fields.push(FieldChange {
+        path: field.path().to_string(),
+        before: Some(old.into()),
+        after: Some(new.as_str().into()),
+        drifted_by: None,
+    });
+
+    let mut patch = merge_patch_of(&[FieldEdit { field, value: Some(new.clone()) }]);
+    patch["data"] = password::address_data(&new);
+
+    let mut after = BTreeSet::from(after_reconcile(&services::client_key(input.stack, cluster)));
+    after.insert(StepId::from(StepName::Patch(key)).if_planned());
+    let action = Action::Patch { object: key.clone(), uid: live.uid().to_owned(), patch };
+    let title = format!("set the address in {key} to {new}");
+    let step =
+        Step::immediate(action, Effect::HARMLESS, title, BECAUSE, after, API_TIMEOUT_SECONDS);
+    plan.add_step(StepName::Update(key), Step { expects: vec![expect_same(key, live)], ..step });
 }
 
 fn add_step(plan: &mut PlanDraft, key: &ObjectKey, live: &LiveObject, edits: &[FieldEdit]) {

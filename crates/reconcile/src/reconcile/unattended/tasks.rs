@@ -8,11 +8,12 @@ use tsinfra_model::backup::summary::CLOCK_SKEW_SECONDS;
 use tsinfra_model::diagnosis::claim::{ClaimCondition, ClaimDiagnosis};
 use tsinfra_model::inventory::control::Control;
 use tsinfra_model::k8s::object::ObjectKey;
+use tsinfra_model::plan::Plan;
 use tsinfra_model::plan::actions::expansion::bytes;
 use tsinfra_model::plan::fix::Subcommand;
 use tsinfra_model::plan::graph::StepGraph;
 use tsinfra_model::plan::selection::{Address, Selection};
-use tsinfra_model::plan::step::StepId;
+use tsinfra_model::plan::step::{Step, StepId, Until};
 use tsinfra_model::stack::quantity::Quantity;
 use tsinfra_model::stack::{BackupSpec, Repair};
 use tsinfra_planning::advice::backups::has_abandoned_drill;
@@ -77,6 +78,7 @@ pub(super) fn due(repair: Repair, situation: &Situation) -> Vec<Task> {
         Repair::RestoreObjects
         | Repair::FinishApproved
         | Repair::RenewCertificates
+        | Repair::RotatePasswords
         | Repair::PlaceDatabases
         | Repair::SeparateReplicas => {}
         Repair::RestartStuck => work.extend(
@@ -141,25 +143,33 @@ fn selection(repair: Repair, situation: &Situation) -> Option<Selection> {
     }
     let unapproved = situation.policy(&[repair]).unapproved(plan);
     let blocked = StepGraph::new(&plan.steps).with_dependents(unapproved.iter().copied());
-    let objects = |ids: &mut dyn Iterator<Item = &StepId>| -> BTreeSet<&ObjectKey> {
-        ids.map(|id| &plan.steps[id])
-            .filter(|step| !step.is_passive())
-            .filter_map(|step| step.action.object())
-            .collect()
+    let addresses = |ids: &mut dyn Iterator<Item = &StepId>| -> BTreeSet<Address> {
+        ids.filter_map(|id| address_of(plan, &plan.steps[id])).collect()
     };
-    let excluded = objects(&mut unapproved.iter().copied());
-    let targets = &objects(&mut plan.steps.keys().filter(|id| !blocked.contains(*id))) - &excluded;
-    let addresses =
-        |keys: BTreeSet<&ObjectKey>| keys.into_iter().cloned().map(Address::Object).collect();
+    let excluded = addresses(&mut unapproved.iter().copied());
+    // A user does not wait for the users before it.
+    let is_rotation =
+        |id: &StepId| repair == Repair::RotatePasswords && plan.repair_of(id) == Some(repair);
+    let mut ready = plan.steps.keys().filter(|id| !blocked.contains(*id) || is_rotation(id));
+    let targets = &addresses(&mut ready) - &excluded;
+
     match (targets.is_empty(), unapproved.is_empty() && repair == Repair::FinishApproved) {
         (true, _) => None,
         (false, true) => Some(Selection::default()),
         (false, false) => Some(Selection {
-            targets: addresses(targets),
-            excludes: addresses(excluded),
+            targets: targets.into_iter().collect(),
+            excludes: excluded.into_iter().collect(),
             ..Selection::default()
         }),
     }
+}
+
+/// Returns the address that selects a step. A wait needs none.
+fn address_of(plan: &Plan, step: &Step) -> Option<Address> {
+    if matches!(step.until, Until::User { .. }) {
+        return plan.content_of(step).map(Address::Content);
+    }
+    step.action.object().filter(|_| !step.is_passive()).cloned().map(Address::Object)
 }
 
 fn replacement(situation: &Situation, member: &members::FailedMember<'_>) -> Work {

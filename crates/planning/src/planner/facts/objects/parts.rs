@@ -1,12 +1,18 @@
 //! Maps each object to its cluster, pool and tier.
 
+use std::collections::BTreeSet;
+
 use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, LABEL_POOL, LABEL_TIER, ObjectKey};
 use tsinfra_model::observed::{LiveObject, Observed};
+use tsinfra_model::plan::PlanPurpose;
+use tsinfra_model::plan::selection::content::{ContentAddress, ContentKind};
 use tsinfra_model::plan::selection::{ObjectOwner, ObjectOwners};
 use tsinfra_model::stack::Stack;
 use tsinfra_model::stack::addresses::ResourceAddress;
 
+use crate::desired::members::password;
 use crate::desired::{Desired, preparation};
+use crate::model::users;
 use crate::planner::facts::objects::ownership;
 
 /// Returns the cluster, pool and tier of every object that a plan may affect. The labels of a
@@ -19,15 +25,17 @@ pub fn parts(stack: &Stack, desired: &Desired, observed: &Observed) -> ObjectOwn
             parts.insert(helper.job.clone(), from_labels(stack, labels));
         }
         let labels = |name: &str| object.manifest["metadata"]["labels"][name].as_str();
-        parts.insert(key.clone(), from_labels(stack, labels));
+        let user = password::application_user(&object.manifest).map(str::to_owned);
+        parts.insert(key.clone(), ObjectOwner { user, ..from_labels(stack, labels) });
     }
     for (key, live) in &observed.objects {
         let ours = key.kind == Kind::Namespace && key.name == stack.namespace
             || ownership::is_managed_or_labeled(stack, observed, key, live);
         if ours || parts.contains_key(key) {
+            let user = password::application_user(&live.value).map(str::to_owned);
             fill_missing(
                 parts.entry(key.clone()).or_default(),
-                from_labels(stack, |name| live.label(name)),
+                ObjectOwner { user, ..from_labels(stack, |name| live.label(name)) },
             );
         }
         if ours && key.kind == Kind::Pod {
@@ -37,6 +45,31 @@ pub fn parts(stack: &Stack, desired: &Desired, observed: &Observed) -> ObjectOwn
     add_unowned_pvcs(&mut parts, observed);
     add_bound_volumes(&mut parts, observed);
     parts
+}
+
+/// Returns the users and the databases that a plan can select. An apply can also drop a user that
+/// the stack no longer declares.
+pub fn contents(
+    stack: &Stack,
+    observed: &Observed,
+    purpose: PlanPurpose,
+) -> BTreeSet<ContentAddress> {
+    let mut all = BTreeSet::new();
+    if !matches!(purpose, PlanPurpose::Apply | PlanPurpose::Forget) {
+        return all;
+    }
+
+    for cluster in stack.clusters.values() {
+        let address = stack.cluster_address(&cluster.name);
+        let managed = users::managed(stack, observed, &cluster.name);
+        for user in cluster.users.keys().map(String::as_str).chain(managed) {
+            all.insert(ContentAddress::new(address.name(), ContentKind::User, user));
+        }
+        for database in cluster.databases.keys().filter(|_| purpose == PlanPurpose::Apply) {
+            all.insert(ContentAddress::new(address.name(), ContentKind::Database, database));
+        }
+    }
+    all
 }
 
 /// Assigns each unowned PVC to the pool that would use it.
@@ -60,6 +93,7 @@ fn from_labels<'a>(stack: &Stack, label: impl Fn(&str) -> Option<&'a str>) -> Ob
         cluster: cluster.map(|cluster| name(stack.cluster_address(cluster))),
         pool: pool.map(name),
         tier: label(LABEL_TIER).map(|tier| name(stack.tier_address(tier))),
+        user: None,
     }
 }
 
@@ -67,6 +101,7 @@ fn fill_missing(part: &mut ObjectOwner, more: ObjectOwner) {
     part.cluster = part.cluster.take().or(more.cluster);
     part.pool = part.pool.take().or(more.pool);
     part.tier = part.tier.take().or(more.tier);
+    part.user = part.user.take().or(more.user);
 }
 
 /// Records the cluster and pool of a pod's StatefulSet. A step may wait for a StatefulSet that has

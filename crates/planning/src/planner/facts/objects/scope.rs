@@ -92,6 +92,7 @@ pub fn cluster_of(refusal: &Refusal, parts: &ObjectOwners) -> Option<String> {
         Address::ObjectOwner(ResourceAddress::Cluster(name) | ResourceAddress::Pool(name, _)) => {
             Some(name)
         }
+        Address::Content(content) => Some(content.cluster),
         Address::Object(key) => parts.get(&key)?.cluster.clone(),
         Address::ObjectOwner(ResourceAddress::Tier(_)) | Address::Module(_) => None,
     }

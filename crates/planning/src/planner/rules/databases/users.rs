@@ -1,5 +1,5 @@
-//! Finds the changes that a cluster's application users need, and refuses those that are unsafe or
-//! that the database cannot enforce.
+//! Finds the changes that a cluster's application users need. A user with a problem is skipped, so
+//! that one application cannot block the changes and repairs of its whole cluster.
 
 use std::collections::BTreeMap;
 
@@ -11,6 +11,7 @@ use tsinfra_model::plan::fix::KubectlCall;
 use tsinfra_model::plan::rule::Rule;
 
 use crate::model::cluster::ClusterModel;
+use crate::model::users;
 use crate::planner::facts::databases::restores::{self, ClusterRestore};
 use crate::planner::findings::{Checked, Findings, RefusalDraft};
 use crate::planner::input::PlanInput;
@@ -27,14 +28,21 @@ pub fn pending_changes(
 ) -> Checked<PendingUsers> {
     let mut findings = Findings::default();
     let view = input.observed.users.get(cluster.name);
+
     let value = view.zip(cluster.engine.info().users).and_then(|(view, engine)| {
         let check = UserCheck { input, cluster, engine, view };
-        check.check_secrets(&mut findings);
+        let usable = check.with_usable_secrets(&mut findings);
+
+        if let ClusterRestore::Due(..) = restores::cluster_restore(input, cluster) {
+            return Some(check.after_restore(&mut findings, &usable));
+        }
         let existing = check.existing(&mut findings, has_other_work)?;
-        Some(check.changes(&mut findings, &existing))
+        Some(check.changes(&mut findings, &usable, &existing))
     });
     Checked { value, findings }
 }
+
+type DeclaredUsers<'a> = Vec<(&'a String, &'a UserSpec)>;
 
 #[derive(Clone, Copy)]
 struct UserCheck<'a> {
@@ -44,7 +52,7 @@ struct UserCheck<'a> {
     view: &'a UserView,
 }
 
-impl UserCheck<'_> {
+impl<'a> UserCheck<'a> {
     fn address(self, user: &str) -> String {
         format!("{}.user.{user}", self.cluster.address)
     }
@@ -53,14 +61,21 @@ impl UserCheck<'_> {
         self.cluster.state.is_some_and(|state| state.users.contains(user))
     }
 
-    fn check_secrets(self, found: &mut Findings) {
+    fn edition(self) -> Option<&'a str> {
+        self.cluster.topology.map(|topology| topology.edition.as_str())
+    }
+
+    /// Returns the declared users whose Secrets are usable, and skips the others.
+    fn with_usable_secrets(self, found: &mut Findings) -> DeclaredUsers<'a> {
+        let mut usable = Vec::new();
+
         for (name, user) in &self.cluster.declared.users {
             let refusal = match self.view.password(name) {
                 PasswordStatus::SecretUnusable(unsupported) => unsupported.clone().into(),
                 PasswordStatus::SecretMissing if !user.generates_password => {
                     let create = KubectlCall::Other(format!(
-                        "-n {} create secret generic {} --from-file=password=FILE",
-                        self.input.stack.namespace, user.secret
+                        "create secret generic {} --from-file=password=FILE",
+                        user.secret
                     ));
                     RefusalDraft::new(
                         format!("Secret `{}` does not exist", user.secret),
@@ -70,55 +85,75 @@ impl UserCheck<'_> {
                         ),
                     )
                 }
-                _ => continue,
+                _ => {
+                    usable.push((name, user));
+                    continue;
+                }
             };
-            found.refuse(self.address(name), Rule::Credentials, refusal);
+            found.skip(self.address(name), Rule::Credentials, refusal);
         }
+        usable
+    }
+
+    /// Returns the changes that let the users log in to a restored cluster. Only the next plan can
+    /// read what else the backup has given them.
+    fn after_restore(self, found: &mut Findings, usable: &DeclaredUsers<'_>) -> PendingUsers {
+        let Self { input, cluster, engine, .. } = self;
+        found.follow_up(cluster.sets());
+
+        let backup = restores::found_backup(input, cluster.name);
+        let can_grant = |database: &str| {
+            let is_restored = backup.is_some_and(|backup| backup.databases.contains_key(database));
+            engine.check_edition(self.edition()).is_ok()
+                && (is_restored || !engine.rules().grants_need_database)
+        };
+
+        let existing = &DatabaseUsers::default();
+        let mut pending = PendingUsers::new();
+        for &(user, spec) in usable {
+            pending.insert(
+                user.clone(),
+                UserChanges { engine, user, existing }.to_admit(spec, can_grant),
+            );
+        }
+        pending
     }
 
     /// Returns the users that the database will have before this plan changes them.
     fn existing(self, found: &mut Findings, has_other_work: bool) -> Option<DatabaseUsers> {
         let Self { input, cluster, .. } = self;
-        let address = &cluster.address;
-        if let ClusterRestore::Due(..) = restores::cluster_restore(input, cluster) {
-            let text = format!(
-                "After the restore, the next plan sets the passwords and privileges of the users \
-                 that {address} declares."
-            );
-            found.defer_for(cluster.sets(), text);
-            return None;
-        }
         let why = match &self.view.existing {
             Ok(existing) => return Some(existing.clone()),
             Err(_) if restores::is_new(input, cluster) => return Some(DatabaseUsers::default()),
             Err(why) => why,
         };
-        self.report_unknown(found, &format!("the users of {address}"), why, has_other_work);
-        None
-    }
-
-    /// Refuses a plan without steps, which would report that the users match the stack.
-    fn report_unknown(self, found: &mut Findings, subject: &str, why: &str, has_other_work: bool) {
-        let Self { input, cluster, .. } = self;
         if input.observed.shutdown(&input.stack.name, cluster.name).is_some() {
-            return;
+            return None;
         }
-        let reason = format!("cannot check {subject}: {why}");
+
+        let reason = format!("cannot check the users of {}: {why}", cluster.address);
         if has_other_work || cluster.topology.is_none() {
             let text =
                 format!("tsinfra {reason}. The next plan makes any changes that are needed.");
             found.defer_for(cluster.sets(), text);
         } else {
-            let help = "fix the cause, then plan again";
-            found.block(&cluster.address, Rule::Database, reason, help);
+            // Otherwise the plan would report that the users match the stack.
+            let refusal = RefusalDraft::new(reason, "fix the cause, then plan again");
+            found.skip(&cluster.address, Rule::Database, refusal);
         }
+        None
     }
 
-    fn changes(self, found: &mut Findings, existing: &DatabaseUsers) -> PendingUsers {
-        let engine = self.engine;
-        let declared = &self.cluster.declared.users;
+    fn changes(
+        self,
+        found: &mut Findings,
+        usable: &DeclaredUsers<'_>,
+        existing: &DatabaseUsers,
+    ) -> PendingUsers {
+        let Self { input, cluster, engine, .. } = self;
         let mut pending = PendingUsers::new();
-        for (user, spec) in declared {
+
+        for &(user, spec) in usable {
             if self.check_access(found, user, spec) {
                 let changes =
                     UserChanges { engine, user, existing }.to_match(spec, self.view.password(user));
@@ -130,16 +165,23 @@ impl UserCheck<'_> {
                 found.warn(format!("tsinfra cannot check {subject}: {why}."));
             }
         }
-        let removed = existing.accounts.keys().filter(|user| !declared.contains_key(*user));
-        for user in removed.filter(|user| self.was_declared(user)) {
+
+        for user in users::managed(input.stack, input.observed, cluster.name) {
+            if cluster.declared.users.contains_key(user) || !existing.accounts.contains_key(user) {
+                continue;
+            }
+
             let address = self.address(user);
             let refusal = RefusalDraft::new(
                 "the stack no longer declares this user, so this plan drops it. Its clients can \
                  then no longer log in",
-                format!("declare the user again, or confirm with --consent {address}"),
+                format!(
+                    "declare the user again, or confirm with --consent {address}. To keep the user \
+                     without managing it, run `tsinfra forget STACK {address}`"
+                ),
             );
-            found.require_consent(self.input, &address, &address, Rule::Consent, refusal);
-            pending.insert(user.clone(), UserChanges { engine, user, existing }.to_drop());
+            found.require_consent(input, &address, &address, Rule::Consent, refusal);
+            pending.insert(user.to_owned(), UserChanges { engine, user, existing }.to_drop());
         }
         pending
     }
@@ -148,12 +190,12 @@ impl UserCheck<'_> {
     fn check_access(self, found: &mut Findings, user: &str, spec: &UserSpec) -> bool {
         let cluster = self.cluster;
         let address = self.address(user);
-        let edition = cluster.topology.map(|topology| topology.edition.as_str());
+        let edition = self.edition();
         if let Err(unsupported) = self.engine.check_edition(edition)
             && !spec.access.is_empty()
         {
             if edition.is_some() {
-                found.refuse(address, Rule::Database, unsupported.into());
+                found.skip(address, Rule::Database, unsupported.into());
             } else {
                 let text = format!(
                     "The next plan creates {address}, if the database's edition enforces privileges."
@@ -177,12 +219,11 @@ impl UserCheck<'_> {
             found.warn_for(cluster.sets(), text);
             return true;
         }
-        found.block(
-            address,
-            Rule::Database,
+        let refusal = RefusalDraft::new(
             format!("cannot grant access to database `{database}`, which does not exist"),
             format!("correct the name, or declare [{}.database.{database}]", cluster.address),
         );
+        found.skip(address, Rule::Database, refusal);
         false
     }
 
@@ -196,8 +237,10 @@ impl UserCheck<'_> {
         let cluster = self.cluster;
         let address = self.address(user);
         if !existing.accounts.contains_key(user) {
-            let edition = cluster.topology.map(|topology| topology.edition.as_str());
-            if let Err(unsupported) = self.engine.check_edition(edition) {
+            if let Some(doubt) = self.engine.release_warning(&cluster.declared.version) {
+                found.warn_for(cluster.sets(), format!("{}: {doubt}.", cluster.address));
+            }
+            if let Err(unsupported) = self.engine.check_edition(self.edition()) {
                 let text = format!("{address}: {}.", unsupported.reason);
                 found.warn_for(cluster.sets(), text);
             }
@@ -215,7 +258,9 @@ impl UserCheck<'_> {
             let consequence = match change.condition {
                 UserCondition::LogsIn { .. } => "can no longer log in with the old password",
                 UserCondition::Lacks(_) => "fail if they need a revoked privilege",
-                UserCondition::Holds(_) | UserCondition::Absent => continue,
+                UserCondition::Exists { .. } | UserCondition::Holds(_) | UserCondition::Absent => {
+                    continue;
+                }
             };
             found.warn_for(cluster.sets(), format!("clients of {address} {consequence}."));
         }

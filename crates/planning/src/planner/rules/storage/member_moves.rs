@@ -129,7 +129,7 @@ fn may_prepare_replacement(
         return false;
     }
 
-    // Such a member keeps its data or leaves, so it is never replaced.
+    // Such a member keeps its data or is decommissioned, so it is never replaced.
     if one.local.is_departing() || one.local.is_moving() {
         return false;
     }

@@ -6,10 +6,12 @@ use db_engine::users::{UserChange, UserCondition};
 use tsinfra_model::k8s::object::ObjectKey;
 use tsinfra_model::plan::effect::{Effect, Protection};
 use tsinfra_model::plan::step::{Action, Step, StepId, StepName, Until};
+use tsinfra_model::stack::Repair;
 
 use crate::desired::members::password;
 use crate::model::cluster::ClusterModel;
 use crate::planner::draft::{PlanDraft, create_id};
+use crate::planner::facts::databases::restores::{ClusterRestore, cluster_restore};
 use crate::planner::facts::objects::ownership;
 use crate::planner::input::PlanInput;
 use crate::planner::rules::databases::users::{self, PendingUsers};
@@ -17,17 +19,17 @@ use crate::planner::steps::teardown::remove::delete;
 use crate::planner::timeouts::JOIN_TIMEOUT_SECONDS;
 
 /// Adds the statements after the steps in `after`. They run one at a time, and need no idle
-/// database, so that a password can be rotated while a member is down.
+/// database, so that a password can be rotated while a member is down. Returns the last steps.
 pub fn steps(
     input: &PlanInput<'_>,
     plan: &mut PlanDraft,
     cluster: &ClusterModel<'_>,
     mut after: BTreeSet<StepId>,
-) {
+) -> BTreeSet<StepId> {
     let has_other_work = after.iter().any(|id| plan.steps.contains(&id.clone().split_optional().0));
     let checked = users::pending_changes(input, cluster, has_other_work);
-    let Some(pending) = plan.findings.merge_checked(checked) else { return };
-    let Some(pool) = cluster.seed_pool() else { return };
+    let Some(pending) = plan.findings.merge_checked(checked) else { return after };
+    let Some(pool) = cluster.seed_pool() else { return after };
     for (user, changes) in &pending {
         let spec = cluster.declared.users.get(user);
         let secret = spec.and_then(|spec| password::user_key(input.stack, spec));
@@ -35,11 +37,18 @@ pub fn steps(
         for change in changes {
             let mut step = step(cluster, &pool.stateful_set, user, change, after);
             step.effect.weakens = lock_out(input, cluster, user, change);
+            // The owner of the Secret has already decided on the new password.
+            if matches!(change.condition, UserCondition::LogsIn { .. })
+                && step.effect.weakens == Some(Protection::Access)
+            {
+                step.repair = Some(Repair::RotatePasswords);
+            }
             let name = format!("user/{user}/{}", change.name);
             after = [plan.add_step(StepName::Execute(cluster.name, &name), step)].into();
         }
     }
     delete_unused_secrets(input, plan, cluster, &pending, &after);
+    after
 }
 
 /// Returns how a change affects the clients that a user already has.
@@ -53,11 +62,15 @@ fn lock_out(
     if !view.existing.as_ref().is_ok_and(|existing| existing.accounts.contains_key(user)) {
         return None;
     }
+    // A cluster has no clients until its restore is complete.
+    if let ClusterRestore::Due(..) = cluster_restore(input, cluster) {
+        return None;
+    }
 
     // The author of a new declaration may not know that the user exists.
     let was_declared = cluster.state.is_some_and(|state| state.users.contains(user));
     let is_requested = match change.condition {
-        UserCondition::Holds(_) => return None,
+        UserCondition::Exists { .. } | UserCondition::Holds(_) => return None,
         UserCondition::LogsIn { .. } => {
             let spec = cluster.declared.users.get(user);
             let secret = spec.and_then(|spec| password::user_key(input.stack, spec));
@@ -93,12 +106,10 @@ fn delete_unused_secrets(
     after: &BTreeSet<StepId>,
 ) {
     for (key, live) in ownership::owned_by_cluster(input, cluster.name) {
-        let Some(user) =
-            password::endpoint_of(&live.value).and(password::generated_for(&live.value))
-        else {
-            continue;
-        };
-        let is_deferred = cluster.declared.users.contains_key(user) && !pending.contains_key(user);
+        let Some(user) = password::application_user(&live.value) else { continue };
+        let is_restoring = matches!(cluster_restore(input, cluster), ClusterRestore::Due(..));
+        let is_deferred = is_restoring
+            || cluster.declared.users.contains_key(user) && !pending.contains_key(user);
         let is_used = input.stack.uses_secret(&key.name)
             || input.state_item(key).is_some_and(|item| item.opens_repository);
         if !is_deferred && !is_used {

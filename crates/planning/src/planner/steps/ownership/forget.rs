@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use tsinfra_model::inventory::InventoryItem;
+use tsinfra_model::inventory::{Inventory, InventoryItem};
 use tsinfra_model::k8s::object::{Kind, LABEL_CLUSTER, ObjectKey};
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::ChangeOperation;
 use tsinfra_model::plan::actions::labels::{OWNERSHIP_LABELS, Relabeling, is_tsinfra_label};
+use tsinfra_model::plan::drift::{StateUpdate, StateUpdateKind};
 use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::selection::{Address, ObjectOwner, ObjectOwners, Selection};
 use tsinfra_model::stack::addresses::ResourceAddress;
@@ -72,6 +73,7 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection)
         released.insert(key);
     }
     plan.findings.merge(adoption::refuse_partial_forget(input, &released));
+    forget_users(input, plan, selection, &mut inventory);
     if is_eject {
         warn_ejected(input, plan, &released);
 
@@ -105,6 +107,34 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Selection)
         ResourceAddress::Tier(_) => true,
     });
     plan.inventory = Some(inventory);
+}
+
+/// Removes the selected users from the state, so that no apply drops them.
+fn forget_users(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    selection: &Selection,
+    inventory: &mut Inventory,
+) {
+    for address in &selection.targets {
+        let Address::Content(user) = address else { continue };
+        let original =
+            input.stack.renames.original_address(&ResourceAddress::cluster(&user.cluster));
+
+        let cluster = input.stack.clusters.get(original.name());
+        if cluster.is_some_and(|cluster| cluster.users.contains_key(&user.name)) {
+            plan.findings.merge(adoption::refuse_declared(address));
+        } else if let Some(state) = inventory.clusters.get_mut(original.name())
+            && state.users.remove(&user.name)
+        {
+            let kind = StateUpdateKind::Removed;
+            plan.state_updates.push(StateUpdate { address: user.to_string(), kind });
+            plan.is_state_outdated = true;
+            plan.findings.note(format!(
+                "The stack stops managing {user}. The user keeps its password and its privileges."
+            ));
+        }
+    }
 }
 
 /// The address under which the stack declares an object, preferring the address that the user

@@ -1,0 +1,95 @@
+//! A person drops one of several databases.
+
+use std::fs;
+
+use serde_json::{Value, json};
+
+use super::Site;
+use super::safety::STACK;
+use crate::golden::check;
+
+const MORE: &str = r#"keep = { last = 1 }
+[cluster.db.database."root.load0"]
+[cluster.db.user.ingest]
+credentials = { secret = "ingest-login", generate = true }
+write = ["root.load0"]
+"#;
+
+/// Backs up four databases of equal size, and returns the backup's ID.
+fn backed_up() -> (Site, String) {
+    let site = Site::applied(&format!("{STACK}{MORE}"));
+    site.run("load --databases 4 --groups 4 --size 8Mi", 0);
+    site.run("backup --auto-approve", 0);
+    let id = site.id(0);
+    (site, id)
+}
+
+/// Removes a database from the simulated IoTDB, as `DELETE DATABASE` does.
+fn drop_database(site: &Site, name: &str) {
+    let path = site.0.path().join(".tsinfra/sandbox.json");
+    let mut world: Value = serde_json::from_str(&site.read(".tsinfra/sandbox.json")).expect("JSON");
+    let iotdb = &mut world["databases"]["plant/db"]["iotdb"];
+
+    let databases = iotdb["databases"].as_array_mut().expect("the databases");
+    let index = databases.iter().position(|found| found == name).expect("the database");
+    databases.remove(index);
+
+    let regions = iotdb["regions"].as_array_mut().expect("the regions");
+    regions.retain(|region| region["database"] != index);
+    for region in regions {
+        let old = region["database"].as_u64().expect("an index");
+        region["database"] = json!(old - u64::from(old > index as u64));
+    }
+    fs::write(path, world.to_string()).expect("written");
+}
+
+#[test]
+fn dropped_database_needs_attention_until_it_is_restored() {
+    let (site, _) = backed_up();
+    site.run("status --detailed-exitcode", 0);
+
+    drop_database(&site, "root.load0");
+    site.expect("status --detailed-exitcode", 2, "`root.load0` of cluster.db was dropped outside");
+    check("database-dropped", &site.run("plan", 0));
+
+    site.expect("restore db --database root.load0 --auto-approve", 0, "Restore complete!");
+    site.run("status --detailed-exitcode", 0);
+}
+
+#[test]
+fn last_backup_of_a_dropped_database_stays_until_a_person_confirms() {
+    let (site, good) = backed_up();
+    drop_database(&site, "root.load2");
+
+    for _ in 0..2 {
+        site.wait(60);
+        site.run("backup --auto-approve", 0);
+    }
+    assert_eq!((site.backups().len(), site.id(0)), (3, good.clone()));
+    site.expect("status --detailed-exitcode", 2, "in database root.load2");
+
+    let restore = "restore db --auto-approve --database";
+    site.expect(&format!("{restore} root.load2"), 4, &format!("before that loss is {good}"));
+    site.expect(&format!("{restore} load1 --as copy"), 0, "Restore complete!");
+
+    site.run("backup --auto-approve --consent backup.nightly.expire", 0);
+    assert_eq!(site.backups().len(), 1);
+}
+
+#[test]
+fn cluster_is_not_restored_from_after_the_accident() {
+    let (site, good) = backed_up();
+    drop_database(&site, "root.load2");
+    site.run("backup --auto-approve", 0);
+    site.run("destroy --auto-approve", 0);
+
+    site.edit("[cluster.db]", "[cluster.db]\nrestore = { from = \"backup.nightly\" }");
+    site.expect("apply --auto-approve", 4, &format!("before that loss is {good}"));
+
+    site.edit("\"backup.nightly\"", &format!("\"backup.nightly\", at = \"{good}\""));
+    let output = site.run("apply --auto-approve", 0);
+    let progress = Vec::from_iter(output.lines().filter(|line| line.contains("Z [")));
+    let user = progress.iter().rposition(|line| line.contains("`ingest`"));
+    let service = progress.iter().position(|line| line.contains("Service/plant/db:"));
+    assert!(user.is_some() && user < service, "{output}");
+}

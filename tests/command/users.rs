@@ -1,0 +1,51 @@
+//! Application users in plans, `status` and `explain`.
+
+use super::backups::Site;
+use super::golden::check;
+
+const STACK: &str = r#"stack = { name = "plant" }
+storage.disk = { kind = "csi", class = "standard", reclaim = "delete" }
+[cluster.db]
+engine = "kaiwudb"
+version = "3.2.1"
+durability = "async"
+pool.data = { role = "mixed", nodes = 3, storage = { tier = "disk", size = "20Gi" } }
+database.meters = {}
+user.ingest = { credentials = { secret = "ingest-login", generate = true }, write = ["meters"] }
+"#;
+
+const TWO_USERS: &str = r#"
+user.grafana = { credentials = { secret = "grafana-login", generate = true }, read = ["meters"] }
+user.typo = { credentials = { secret = "typo-login" }, read = ["metres"] }
+database.meters"#;
+
+#[test]
+fn apply_skips_a_broken_user_and_exits_with_3() {
+    let site = Site::applied(STACK);
+    site.edit("\ndatabase.meters", TWO_USERS);
+    check("user-skipped", &site.run("plan --html plan.html", 0));
+    assert!(site.read("plan.html").contains("cluster.db.user.typo"));
+
+    site.expect("apply --auto-approve", 3, "cluster.db.user.typo");
+    site.expect("plan --detailed-exitcode", 2, "No changes can be made");
+    site.expect("status --detailed-exitcode", 2, "cluster.db.user.typo");
+    site.run("apply --auto-approve --exclude cluster.db.user.typo", 0);
+    site.expect("plan --target cluster.db.user.tipo", 1, "cluster.db.user.typo");
+
+    site.edit("metres", "meters");
+    site.run("apply --auto-approve", 0);
+    site.run("status --detailed-exitcode", 0);
+}
+
+#[test]
+fn explain_describes_a_user_and_a_database() {
+    let site = Site::applied(STACK);
+    let explain = |address: &str| {
+        let output = super::run(site.directory(), &["explain", address]);
+        super::out(&output) + &super::err(&output)
+    };
+    check(
+        "explain-user",
+        &(explain("cluster.db.user.ingest") + &explain("cluster.db.database.meters")),
+    );
+}
