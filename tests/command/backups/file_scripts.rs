@@ -198,7 +198,7 @@ fn cut_and_restore_keep_the_links_of_free_pages() {
 
 #[test]
 fn cut_flushes_again_if_a_free_page_may_be_overwritten() {
-    let volume = with_cleared_pages(SystemTime::now() + Duration::from_secs(3600));
+    let volume = with_cleared_pages(SystemTime::UNIX_EPOCH + Duration::from_secs(1 << 32));
 
     let error = volume.cut(5).expect_err("no committed copy of the free pages");
     assert!(error.trim_end().ends_with("clients keep creating tables"), "{error}");

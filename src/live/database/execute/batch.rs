@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use db_engine::backup::Definition;
 use db_engine::backup::batch_calls::{BatchCallError, BatchCalls};
+use db_engine::statement::Answer;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::timeout;
@@ -13,6 +14,7 @@ use crate::live::database::errors::{ConnectionError, QueryError, RESPONSE_BYTES_
 use crate::live::database::login::DatabaseCredentials;
 use crate::live::database::transport::Transport;
 use crate::observed::DatabaseScope;
+use crate::wording::count;
 
 /// The first call also creates the database's schema regions.
 const CALL_TIMEOUT: Duration = Duration::from_secs(300);
@@ -43,13 +45,30 @@ pub(super) async fn create(
     let native = DatabaseScope { port: calls.port(), ..scope.clone() };
     let opened = timeout(CALL_TIMEOUT, member.open(api, &native)).await;
     let mut channel = opened.map_err(|_| BatchError::Timeout)??;
-    let mut stream = TokioIo::new(channel.next_stream().await?.stream);
+    let connection = channel.next_stream().await?;
+    let log = connection.log;
 
-    let response = call(&mut stream, &calls.log_in(&login.user, &login.password)?).await?;
+    let entry = log.start_entry("batch", "", &count(objects.len(), "definition"), login);
+    let result = run_session(&mut TokioIo::new(connection.stream), login, calls, objects).await;
+    let answer = match &result {
+        Ok(()) => Answer::Accepted,
+        Err(error) => Answer::Refused { code: 0, message: error.to_string() },
+    };
+    log.finish_entry(entry, &Ok(answer), false);
+    result
+}
+
+async fn run_session(
+    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+    login: &DatabaseCredentials,
+    calls: &dyn BatchCalls,
+    objects: &[&Definition],
+) -> Result<(), BatchError> {
+    let response = call(stream, &calls.log_in(&login.user, &login.password)?).await?;
     let session = calls.session(&response)?;
 
     for message in calls.create(session, objects)? {
-        calls.check(&call(&mut stream, &message).await?)?;
+        calls.check(&call(stream, &message).await?)?;
     }
     Ok(())
 }

@@ -169,7 +169,10 @@ fn address_of(plan: &Plan, step: &Step) -> Option<Address> {
     if matches!(step.until, Until::User { .. }) {
         return plan.content_of(step).map(Address::Content);
     }
-    step.action.object().filter(|_| !step.is_passive()).cloned().map(Address::Object)
+    if step.is_passive() {
+        return None;
+    }
+    step.action.object().cloned().map(Address::Object)
 }
 
 fn replacement(situation: &Situation, member: &members::FailedMember<'_>) -> Work {

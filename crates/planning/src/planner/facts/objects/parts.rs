@@ -65,7 +65,10 @@ pub fn contents(
         for user in cluster.users.keys().map(String::as_str).chain(managed) {
             all.insert(ContentAddress::new(address.name(), ContentKind::User, user));
         }
-        for database in cluster.databases.keys().filter(|_| purpose == PlanPurpose::Apply) {
+        if purpose == PlanPurpose::Forget {
+            continue;
+        }
+        for database in cluster.databases.keys() {
             all.insert(ContentAddress::new(address.name(), ContentKind::Database, database));
         }
     }

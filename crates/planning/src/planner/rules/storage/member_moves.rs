@@ -129,7 +129,7 @@ fn may_prepare_replacement(
         return false;
     }
 
-    // Such a member keeps its data or is decommissioned, so it is never replaced.
+    // `replace` does not apply to a member in a scale-in or a move.
     if one.local.is_departing() || one.local.is_moving() {
         return false;
     }
