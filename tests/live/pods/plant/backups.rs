@@ -3,6 +3,7 @@
 mod archive;
 mod data_volumes;
 mod failures;
+mod many_devices;
 mod read_only;
 mod recovery;
 mod speed;

@@ -17,7 +17,7 @@ use crate::pods::login::RestLogin;
 use crate::pods::nodes::files_under;
 use crate::stage::Run;
 
-const SECURED: &str =
+pub(super) const SECURED: &str =
     "\ncredentials = { secret = \"db-root\", generate = true }\ntls = { generate = true }\nengine";
 
 /// The volumes of the compute pool. In a shared tier, a compute member could take the volume that a
@@ -242,7 +242,7 @@ impl PodFixture {
         self.assert_queried_rows(backup.acknowledged);
     }
 
-    fn log_in(&mut self) {
+    pub(super) fn log_in(&mut self) {
         let (password, ca) =
             (self.secret("db-root", "password"), self.secret("db-certificates", "ca.crt"));
         self.client.login = RestLogin::plain(&password).with_ca(&ca);

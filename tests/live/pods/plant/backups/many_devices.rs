@@ -1,0 +1,147 @@
+//! Thousands of devices, timestamps from 1970 and 2100, and dropped databases, over TLS.
+
+use serde_json::{Value, json};
+
+use super::PodFixture;
+use super::store::Store;
+use crate::pods::plant::lifecycle::SECURED;
+
+const DEVICES: usize = 1500;
+
+/// A row of a device without a clock, a current row, and a row from 2100.
+const TIMES: [i64; 3] = [5, 1_772_323_200_000, 4_102_444_800_000];
+
+/// Each data type and each encoding occurs at least once.
+const COLUMNS: [(&str, &str); 12] = [
+    ("BOOLEAN", "RLE"),
+    ("INT32", "ZIGZAG"),
+    ("INT32", "RLBE"),
+    ("INT64", "TS_2DIFF"),
+    ("INT64", "SPRINTZ"),
+    ("FLOAT", "GORILLA"),
+    ("DOUBLE", "CHIMP"),
+    ("TEXT", "DICTIONARY"),
+    ("TIMESTAMP", "PLAIN"),
+    ("DATE", "PLAIN"),
+    ("BLOB", "PLAIN"),
+    ("STRING", "PLAIN"),
+];
+const COMPRESSORS: [&str; 6] = ["UNCOMPRESSED", "SNAPPY", "GZIP", "LZ4", "ZSTD", "LZMA2"];
+
+const COMPARED: [&str; 4] = [
+    "SHOW TIMESERIES root.fleet.**",
+    "SHOW DEVICES root.fleet.**",
+    "SELECT v FROM root.fleet.`d 1`",
+    "T SELECT * FROM fleet.readings ORDER BY device, time",
+];
+
+fn create_series(plant: &PodFixture) {
+    plant.sql("CREATE DATABASE root.fleet");
+
+    let mut aligned = Vec::new();
+    for (number, (data_type, encoding)) in COLUMNS.into_iter().enumerate() {
+        let compressor = COMPRESSORS[number % COMPRESSORS.len()];
+        let labels =
+            if number % 2 == 0 { " tags('a b'='it''s') attributes(maker=acme)" } else { "" };
+        plant.sql(&format!(
+            "CREATE TIMESERIES root.fleet.`d 1`.s{number} WITH DATATYPE={data_type}, \
+             ENCODING={encoding}, COMPRESSOR={compressor}{labels}"
+        ));
+        aligned.push(format!(
+            "`s.{number}` {data_type} ENCODING={encoding} COMPRESSOR={compressor}{labels}"
+        ));
+    }
+    plant.sql(&format!("CREATE ALIGNED TIMESERIES root.fleet.aligned({})", aligned.join(", ")));
+
+    for time in TIMES {
+        plant.sql(&format!("INSERT INTO root.fleet.`d 1`(time, v) VALUES({time}, 1)"));
+    }
+}
+
+fn create_devices(plant: &PodFixture) {
+    plant.sql("T CREATE DATABASE fleet");
+    plant.sql("T CREATE TABLE fleet.readings(device STRING TAG, n INT64 FIELD)");
+
+    let [early, current, late] = TIMES;
+    let mut rows = Vec::from_iter((0..DEVICES).map(|n| format!("({current}, 'd{n}', {n})")));
+    rows.extend([early, late].map(|time| format!("({time}, 'd0', 0)")));
+    for chunk in rows.chunks(100) {
+        plant.sql(&format!(
+            "T INSERT INTO fleet.readings(time, device, n) VALUES {}",
+            chunk.join(", ")
+        ));
+    }
+}
+
+/// Returns the sorted rows of each query.
+fn contents(plant: &PodFixture) -> Vec<Vec<String>> {
+    let mut all = Vec::new();
+    for query in COMPARED {
+        let response = plant.sql(query);
+        let lists = response["values"].as_array().expect("a table");
+
+        let mut rows = Vec::from_iter(lists.iter().map(Value::to_string));
+        if !query.starts_with("T ") {
+            // The tree dialect returns columns.
+            let row = |at: usize| json!(Vec::from_iter(lists.iter().map(|list| &list[at])));
+            let count = lists[0].as_array().expect("a column").len();
+            rows = (0..count)
+                .map(|at| format!("{} {}", response["timestamps"][at], row(at)))
+                .collect();
+        }
+        rows.sort();
+        all.push(rows);
+    }
+    all
+}
+
+#[test]
+#[ignore = ".ci/explore pods"]
+fn real_database_is_restored_after_a_drop() {
+    let mut plant = PodFixture::enter("devices");
+    let store = Store::start(&plant.bed);
+    plant.become_stack("devices", 2, &store);
+    plant.edit("\nengine", SECURED).add_backup_table().apply("created");
+    plant.log_in();
+
+    create_series(&plant);
+    create_devices(&plant);
+    let expected = contents(&plant);
+    assert_eq!(Vec::from_iter(expected.iter().map(Vec::len)), [25, 2, 3, DEVICES + 2]);
+
+    plant.stack += "keep = { last = 1 }\n[cluster.db.database.fleet]\n";
+    plant.apply("the database declared");
+    let backup = plant.run("backed up", &["backup", "--auto-approve"]);
+    assert!(backup.text.contains("Backup complete!"), "{}", backup.text);
+    let listed: Value =
+        serde_json::from_str(&plant.run("listed", &["backups", "--json"]).text).expect("JSON");
+    let good = listed["backups"]["nightly"][0]["id"].as_str().expect("an ID");
+
+    plant.sql("T DROP DATABASE fleet");
+    plant.sql("DELETE DATABASE root.fleet");
+    plant.fail("noticed", &["status", "--detailed-exitcode"], "was dropped outside tsinfra");
+    plant.run("backed up after the drop", &["backup", "--auto-approve"]);
+
+    for database in ["fleet", "root.fleet"] {
+        let restore = ["restore", "db", "--database", database, "--auto-approve"];
+        plant.fail("no default", &restore, &format!("before that loss is {good}"));
+
+        let restored = plant.run("restored", &[&restore[..], &["--at", good, "-v"]].concat());
+        // Statements for single series would hide a failed batch.
+        let has_logged = |text: &str| restored.text.contains(text);
+        assert!(has_logged("CREATE DATABASE"), "{}", restored.text);
+        assert!(
+            !has_logged("CREATE TIMESERIES") && !has_logged("CREATE ALIGNED"),
+            "{}",
+            restored.text
+        );
+    }
+    assert_eq!(contents(&plant), expected);
+
+    plant.sql("INSERT INTO root.fleet.aligned(time, `s.1`, added) ALIGNED VALUES(1, 2, 3)");
+    plant.sql("T INSERT INTO fleet.readings(time, device, n) VALUES (6, 'new', 1)");
+    plant.flush();
+    assert_eq!(plant.sql("SELECT count(added) FROM root.fleet.aligned")["values"], json!([[1]]));
+    let count = plant.sql("T SELECT count(*) FROM fleet.readings");
+    assert_eq!(count["values"], json!([[DEVICES + 3]]));
+}
