@@ -93,3 +93,13 @@ fn cluster_is_not_restored_from_after_the_accident() {
     let service = progress.iter().position(|line| line.contains("Service/plant/db:"));
     assert!(user.is_some() && user < service, "{output}");
 }
+
+#[test]
+fn cluster_that_starts_empty_has_no_dropped_database() {
+    let (site, _) = backed_up();
+    site.delete(&["StatefulSet/", "PersistentVolumeClaim/"]);
+    site.run("apply --auto-approve --exclude cluster.db.database.root.load0", 0);
+
+    let plan = site.run("plan", 0);
+    assert!(plan.contains("database `root.load0`") && !plan.contains("was dropped"), "{plan}");
+}

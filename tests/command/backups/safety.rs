@@ -56,7 +56,7 @@ impl Site {
         all.into_iter().filter(|key| key.starts_with(prefix)).collect()
     }
 
-    fn delete(&self, prefixes: &[&str]) {
+    pub(super) fn delete(&self, prefixes: &[&str]) {
         for key in prefixes.iter().flat_map(|prefix| self.keys(prefix)) {
             self.run(&format!("sandbox delete {key}"), 0);
         }

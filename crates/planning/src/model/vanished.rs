@@ -34,8 +34,12 @@ pub fn find<'a>(
     let existing = topology.database_names();
     let mut vanished = Vec::new();
     for name in cluster.declared.databases.keys() {
-        if state.databases.get(name) != Some(&true) || existing.contains(&name.to_ascii_lowercase())
-        {
+        let has_existed = state.databases.get(name) == Some(&true);
+        if !has_existed || existing.contains(&name.to_ascii_lowercase()) {
+            continue;
+        }
+        // An interrupted restore may have dropped the database itself.
+        if state.restoring.contains(name) {
             continue;
         }
 

@@ -23,7 +23,7 @@ use crate::desired::seed;
 use crate::desired::spread::locality;
 use crate::model::cluster::ClusterModel;
 use crate::model::{replication, upgrade};
-use crate::planner::facts::databases::restores::{ClusterRestore, cluster_restore};
+use crate::planner::facts::databases::restores::{ClusterRestore, cluster_restore, is_new};
 use crate::planner::facts::databases::{database, versions};
 use crate::planner::facts::databases::{identity_record, placement_record};
 use crate::planner::facts::membership::members::online_settings;
@@ -111,7 +111,7 @@ pub fn intent(input: &PlanInput<'_>, plan: &Plan, parts: &ObjectOwners) -> Inven
             entry.upgrade = upgrade_record(input, plan, cluster);
             entry.backups = backup_records(input, plan, cluster.name);
             placement_record::store(input, plan, cluster, entry);
-            store_databases(cluster, entry);
+            store_databases(input, cluster, entry);
             if let Some(view) = input.observed.users.get(cluster.name) {
                 if let Ok(existing) = &view.existing {
                     entry.users.retain(|name| existing.accounts.contains_key(name));
@@ -145,7 +145,12 @@ pub fn intent(input: &PlanInput<'_>, plan: &Plan, parts: &ObjectOwners) -> Inven
     inventory
 }
 
-fn store_databases(cluster: &ClusterModel<'_>, state: &mut ClusterState) {
+fn store_databases(input: &PlanInput<'_>, cluster: &ClusterModel<'_>, state: &mut ClusterState) {
+    // A cluster that has lost all its volumes starts again, and no person has dropped its databases.
+    if is_new(input, cluster) {
+        state.databases.clear();
+    }
+
     let declared = &cluster.declared.databases;
     state.databases.retain(|name, _| declared.contains_key(name));
     for name in declared.keys() {
