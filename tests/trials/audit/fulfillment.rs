@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 use tsinfra::k8s::object::{Kind, LABEL_STOPPED, ObjectKey};
+use tsinfra::plan::selection::content::{ContentAddress, ContentKind};
 use tsinfra::sandbox::SimCluster;
 
 use super::commands::COPY_PREFIX;
@@ -119,6 +120,12 @@ pub(super) fn audit(
             let words = Vec::from_iter(address.split('.'));
             audit_pool(after, document, words[1], words[3])
         }
+        Command::Target(address) if let Some(content) = ContentAddress::parse(address) => {
+            match content.kind {
+                ContentKind::User => audit_users(after, document, &content.cluster),
+                ContentKind::Database => audit_database(after, &content),
+            }
+        }
         Command::Apply | Command::Interrupted(_) | Command::Target(_) | Command::Exclude(_) => {
             let mut selected =
                 names(&document["cluster"]).into_iter().filter(|name| command.names(name));
@@ -149,6 +156,21 @@ fn audit_cluster(world: &SimCluster, document: &Value, name: &str) -> Audit {
         require(is_declared || is_stopped, format!("an undeclared pool remains: {set}"))?;
     }
     declared.iter().try_for_each(|pool| audit_pool(world, document, name, pool))
+}
+
+fn audit_database(
+    world: &SimCluster,
+    ContentAddress { cluster, name, .. }: &ContentAddress,
+) -> Audit {
+    if was_stopped(world, cluster) {
+        return Ok(());
+    }
+    let simulated = world.databases.get(&format!("{NAMESPACE}/{cluster}"));
+    let stored = simulated.map(|database| serde_json::to_string(database).unwrap());
+    require(
+        stored.is_some_and(|stored| stored.contains(&format!("\"{name}\""))),
+        format!("a database is missing: {cluster}/{name}"),
+    )
 }
 
 fn audit_users(world: &SimCluster, document: &Value, cluster: &str) -> Audit {

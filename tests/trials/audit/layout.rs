@@ -210,7 +210,8 @@ pub(super) fn audit_pools(
 ) -> Audit {
     let places_all = match command {
         Command::Apply | Command::Exclude(_) => true,
-        Command::Target(address) => !address.contains(".pool."),
+        // Only the address of a whole cluster selects all its moves.
+        Command::Target(address) => address.matches('.').count() == 1,
         _ => false,
     };
     let notes = run.applied.iter().flat_map(|applied| applied.plan.note_lines());
