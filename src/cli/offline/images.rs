@@ -8,7 +8,7 @@ use crate::cli::command_env::CommandEnv;
 use crate::cli::exit::{CommandError, Exit};
 use crate::cli::input::modules;
 use crate::cli::options::StackArgument;
-use crate::desired::pod::images;
+use crate::desired::pod::images::{self, StackImage};
 use crate::stack::Stack;
 use crate::wording::{escape_untrusted, truncate};
 
@@ -69,7 +69,9 @@ pub(crate) fn run(options: &ImagesOptions, env: &CommandEnv) -> Result<Exit, Com
             let reason = reason.map(|reason| format!(": {reason}")).unwrap_or_default();
             env.screen.line(&escape_untrusted(&format!("{status}{name}{reason}")));
             if matches!(results.get(index), Some(Ok(false))) {
-                earlier_releases(&stack, name).iter().for_each(|advice| env.screen.note(advice));
+                for advice in earlier_releases(&stack, image) {
+                    env.screen.note(&advice);
+                }
             }
         }
     }
@@ -86,14 +88,14 @@ pub(crate) fn run(options: &ImagesOptions, env: &CommandEnv) -> Result<Exit, Com
 }
 
 /// Suggests an earlier `version` for each cluster whose own image is the missing one.
-fn earlier_releases(stack: &Stack, missing: &str) -> Vec<String> {
+fn earlier_releases(stack: &Stack, missing: &StackImage) -> Vec<String> {
     let mut advice = Vec::new();
 
     for cluster in stack.clusters.values() {
-        let has_tag =
-            missing.rsplit(':').next().is_some_and(|tag| tag.starts_with(&cluster.version));
-        if let Some(earlier) = driver(cluster.engine).earlier_release(&cluster.version)
-            && has_tag
+        // With a tag of the stack's own, a different `version` selects the same image.
+        if cluster.image.tag.is_none()
+            && images::of_database(stack, cluster).any(|image| missing.sources.contains(&image))
+            && let Some(earlier) = driver(cluster.engine).earlier_release(&cluster.version)
         {
             advice.push(format!(
                 "The registry has no image of {} {}. For a new cluster, try `version = \"{earlier}\"` in [{}].",
@@ -104,4 +106,32 @@ fn earlier_releases(stack: &Stack, missing: &str) -> Vec<String> {
         }
     }
     advice
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_cluster_of_a_missing_image_gets_advice() {
+        let mut text =
+            "stack.name = \"plant\"\nstorage.disk = { kind = \"csi\", class = \"standard\", reclaim = \"retain\" }\n"
+                .to_owned();
+        for (name, keys) in [
+            ("short", "version = \"3.3.8.8\""),
+            ("long", "version = \"3.3.8.80\""),
+            ("tagged", "version = \"3.3.8.80\"\nimage.tag = \"3.3.8.80\""),
+        ] {
+            text += &format!(
+                "[cluster.{name}]\nengine = \"tdengine\"\n{keys}\n\
+                 pool.data = {{ role = \"mixed\", nodes = 1, storage = {{ tier = \"disk\", size = \"20Gi\" }} }}\n"
+            );
+        }
+        let stack = crate::language::read("stack.toml", &text).expect("a valid stack");
+
+        let missing = &images::of_stack(&stack)["docker.io/tdengine/tsdb:3.3.8.80"];
+        let expected = "The registry has no image of TDengine 3.3.8.80. For a new cluster, try \
+                        `version = \"3.3.8.8\"` in [cluster.long].";
+        assert_eq!(earlier_releases(&stack, missing), [expected]);
+    }
 }

@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tsinfra_model::k8s::views::StatefulSetView;
 use tsinfra_model::observed::Observed;
-use tsinfra_model::stack::{Recycle, Stack, Tier};
+use tsinfra_model::stack::{Cluster, Recycle, Stack, Tier};
 
 pub use super::registry::{of_template, resolve};
+use crate::desired::members;
 
 /// An image that the pods of a stack run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -53,4 +54,10 @@ pub fn of_stack(stack: &Stack) -> BTreeMap<String, StackImage> {
         add(&stack.helper_image, stack.tier_address(&tier.name).to_string());
     }
     all
+}
+
+/// Returns the database's image in each pool of a cluster, without the stack's `registry`.
+pub fn of_database(stack: &Stack, cluster: &Cluster) -> impl Iterator<Item = String> {
+    let workloads = cluster.pools.values().map(|pool| members::workload(stack, cluster, pool));
+    workloads.map(|workload| super::image(cluster, &workload))
 }
