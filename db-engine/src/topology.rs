@@ -308,12 +308,6 @@ impl Topology {
         }
     }
 
-    /// Returns the names of the cluster's databases, in lowercase.
-    pub fn database_names(&self) -> BTreeSet<String> {
-        let names = self.databases.keys().chain(self.database_options.keys());
-        names.map(|name| name.to_ascii_lowercase()).collect()
-    }
-
     /// True if the cluster has a database of this name, ignoring case.
     pub fn has_database(&self, name: &str) -> bool {
         self.databases

@@ -248,9 +248,8 @@ pub struct ClusterState {
 impl ClusterState {
     /// Records which of the declared databases exist.
     pub fn note_databases(&mut self, topology: &Topology) {
-        let existing = topology.database_names();
         for (name, has_existed) in &mut self.databases {
-            *has_existed |= existing.contains(&name.to_ascii_lowercase());
+            *has_existed |= topology.has_database(name);
         }
     }
 }

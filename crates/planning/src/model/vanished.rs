@@ -31,11 +31,10 @@ pub fn find<'a>(
         return Vec::new();
     }
 
-    let existing = topology.database_names();
     let mut vanished = Vec::new();
     for name in cluster.declared.databases.keys() {
         let has_existed = state.databases.get(name) == Some(&true);
-        if !has_existed || existing.contains(&name.to_ascii_lowercase()) {
+        if !has_existed || topology.has_database(name) {
             continue;
         }
         // An interrupted restore may have dropped the database itself.

@@ -198,8 +198,12 @@ impl PodFixture {
         self.client.sql(statement != line, statement).unwrap_or_else(|why| panic!("{line}: {why}"))
     }
 
-    /// The sorted rows of each query in [`COMPARED`]. The tree dialect returns columns, and the table dialect rows.
     pub(super) fn contents(&self) -> Vec<Vec<String>> {
+        self.sorted_rows(COMPARED)
+    }
+
+    /// Runs the query on each line. The tree dialect returns columns, and the table dialect rows.
+    fn sorted_rows(&self, queries: &str) -> Vec<Vec<String>> {
         let rows = |line: &str| {
             let response = self.sql(line);
             let lists = response["values"].as_array().expect("a table");
@@ -218,7 +222,7 @@ impl PodFixture {
             rows.sort();
             rows
         };
-        COMPARED.lines().map(rows).collect()
+        queries.lines().map(rows).collect()
     }
 
     /// Runs `work` while the database seals a file twice a second, which keeps compaction busy.

@@ -58,63 +58,79 @@ fn update_address(
 
     let Some(old) = password::endpoint_of(&live.value) else { return };
     let new = password::endpoint(input.stack, cluster);
-    if old == new || plan.steps.contains(&delete_id(key)) {
+    if old == new {
         return;
     }
 
-    let change = plan.changes.entry(key.clone()).or_insert_with(|| Change {
-        operation: ChangeOperation::Update,
-        reason: BECAUSE.to_owned(),
-        summary: "the password stays".to_owned(),
-        fields: Vec::new(),
-    });
     let field = PatchedField::Annotation(ANNOTATION_ENDPOINT.to_owned());
-    change.fields.push(FieldChange {
-        path: field.path().to_string(),
-        before: Some(old.into()),
-        after: Some(new.as_str().into()),
-        drifted_by: None,
-    });
+    let edits = [FieldEdit { field, value: Some(new.clone()) }];
+    if !show_edits(plan, key, live, &edits, BECAUSE, "the password stays") {
+        return;
+    }
 
-    let mut patch = merge_patch_of(&[FieldEdit { field, value: Some(new.clone()) }]);
+    let mut patch = merge_patch_of(&edits);
     patch["data"] = password::address_data(&new);
 
     let mut after = BTreeSet::from(after_reconcile(&services::client_key(input.stack, cluster)));
     after.insert(StepId::from(StepName::Patch(key)).if_planned());
-    let action = Action::Patch { object: key.clone(), uid: live.uid().to_owned(), patch };
     let title = format!("set the address in {key} to {new}");
-    let step =
-        Step::immediate(action, Effect::HARMLESS, title, BECAUSE, after, API_TIMEOUT_SECONDS);
-    plan.add_step(StepName::Update(key), Step { expects: vec![expect_same(key, live)], ..step });
+    plan.add_step(StepName::Update(key), patch_step(key, live, patch, title, BECAUSE, after));
 }
 
 fn add_step(plan: &mut PlanDraft, key: &ObjectKey, live: &LiveObject, edits: &[FieldEdit]) {
-    if edits.is_empty() || plan.steps.contains(&delete_id(key)) {
+    if edits.is_empty() || !show_edits(plan, key, live, edits, REASON, "patched without a restart")
+    {
         return;
     }
 
-    // An expansion of the same PVC has its change already.
+    // A CSI driver may reject a modification while it expands the same volume.
+    let after = BTreeSet::from([expansion::expand_id(key).if_planned()]);
+    let step = patch_step(key, live, merge_patch_of(edits), format!("patch {key}"), REASON, after);
+    plan.add_step(StepName::Patch(key), step);
+}
+
+/// Adds the edits to the plan's diff. Returns false if the plan deletes or replaces the object.
+fn show_edits(
+    plan: &mut PlanDraft,
+    key: &ObjectKey,
+    live: &LiveObject,
+    edits: &[FieldEdit],
+    reason: &str,
+    summary: &str,
+) -> bool {
+    if plan.steps.contains(&delete_id(key)) {
+        return false;
+    }
+
+    // An expansion or another patch of the same object has its change already.
     let change = plan.changes.entry(key.clone()).or_insert_with(|| Change {
         operation: ChangeOperation::Update,
-        reason: REASON.to_owned(),
-        summary: "patched without a restart".to_owned(),
+        reason: reason.to_owned(),
+        summary: summary.to_owned(),
         fields: Vec::new(),
     });
     if change.operation != ChangeOperation::Update {
-        return;
+        return false;
     }
+
     change.fields.extend(edits.iter().map(|edit| FieldChange {
         path: edit.field.path().to_string(),
         before: edit.field.value_in(&live.value).map(Value::from),
         after: edit.value.clone().map(Value::from),
         drifted_by: None,
     }));
+    true
+}
 
-    // A CSI driver may reject a modification while it expands the same volume.
-    let after = BTreeSet::from([expansion::expand_id(key).if_planned()]);
-    let (object, uid) = (key.clone(), live.uid().to_owned());
-    let action = Action::Patch { object, uid, patch: merge_patch_of(edits) };
-    let title = format!("patch {key}");
-    let step = Step::immediate(action, Effect::HARMLESS, title, REASON, after, API_TIMEOUT_SECONDS);
-    plan.add_step(StepName::Patch(key), Step { expects: vec![expect_same(key, live)], ..step });
+fn patch_step(
+    key: &ObjectKey,
+    live: &LiveObject,
+    patch: Value,
+    title: String,
+    reason: &str,
+    after: BTreeSet<StepId>,
+) -> Step {
+    let action = Action::Patch { object: key.clone(), uid: live.uid().to_owned(), patch };
+    let step = Step::immediate(action, Effect::HARMLESS, title, reason, after, API_TIMEOUT_SECONDS);
+    Step { expects: vec![expect_same(key, live)], ..step }
 }

@@ -28,12 +28,10 @@ const COLUMNS: [(&str, &str); 12] = [
 ];
 const COMPRESSORS: [&str; 6] = ["UNCOMPRESSED", "SNAPPY", "GZIP", "LZ4", "ZSTD", "LZMA2"];
 
-const COMPARED: [&str; 4] = [
-    "SHOW TIMESERIES root.fleet.**",
-    "SHOW DEVICES root.fleet.**",
-    "SELECT v FROM root.fleet.`d 1`",
-    "T SELECT * FROM fleet.readings ORDER BY device, time",
-];
+const COMPARED: &str = "SHOW TIMESERIES root.fleet.**
+SHOW DEVICES root.fleet.**
+SELECT v FROM root.fleet.`d 1`
+T SELECT * FROM fleet.readings";
 
 fn create_series(plant: &PodFixture) {
     plant.sql("CREATE DATABASE root.fleet");
@@ -73,28 +71,6 @@ fn create_devices(plant: &PodFixture) {
     }
 }
 
-/// Returns the sorted rows of each query.
-fn contents(plant: &PodFixture) -> Vec<Vec<String>> {
-    let mut all = Vec::new();
-    for query in COMPARED {
-        let response = plant.sql(query);
-        let lists = response["values"].as_array().expect("a table");
-
-        let mut rows = Vec::from_iter(lists.iter().map(Value::to_string));
-        if !query.starts_with("T ") {
-            // The tree dialect returns columns.
-            let row = |at: usize| json!(Vec::from_iter(lists.iter().map(|list| &list[at])));
-            let count = lists[0].as_array().expect("a column").len();
-            rows = (0..count)
-                .map(|at| format!("{} {}", response["timestamps"][at], row(at)))
-                .collect();
-        }
-        rows.sort();
-        all.push(rows);
-    }
-    all
-}
-
 #[test]
 #[ignore = ".ci/explore pods"]
 fn real_database_is_restored_after_a_drop() {
@@ -106,7 +82,7 @@ fn real_database_is_restored_after_a_drop() {
 
     create_series(&plant);
     create_devices(&plant);
-    let expected = contents(&plant);
+    let expected = plant.sorted_rows(COMPARED);
     assert_eq!(Vec::from_iter(expected.iter().map(Vec::len)), [25, 2, 3, DEVICES + 2]);
 
     plant.stack += "keep = { last = 1 }\n[cluster.db.database.fleet]\n";
@@ -136,7 +112,7 @@ fn real_database_is_restored_after_a_drop() {
             restored.text
         );
     }
-    assert_eq!(contents(&plant), expected);
+    assert_eq!(plant.sorted_rows(COMPARED), expected);
 
     plant.sql("INSERT INTO root.fleet.aligned(time, `s.1`, added) ALIGNED VALUES(1, 2, 3)");
     plant.sql("T INSERT INTO fleet.readings(time, device, n) VALUES (6, 'new', 1)");
