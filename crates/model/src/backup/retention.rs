@@ -39,7 +39,7 @@ pub fn anomalies(backups: &[BackupSummary], new: &BackupSummary) -> BTreeSet<Bac
 
     let has_smaller_total = !new.has(BackupFlag::Incomplete)
         && baseline(backups, new).is_some_and(|last| new.values < last.values / 2);
-    if has_smaller_total || !new.shrunk_databases.is_empty() {
+    if has_smaller_total {
         flags.insert(BackupFlag::Shrunk);
     }
 

@@ -302,25 +302,23 @@ pub(super) async fn commit(
 ) -> Result<BackupResult, StepOutcome> {
     slices::check_stored(run, catalog, &manifest).await?;
     manifest.format = manifest.required_format();
-    manifest.backup.shrunk_databases = shrunk_databases(run, catalog, &manifest).await?;
+    let shrunk = shrunk_databases(run, catalog, &manifest).await?;
     let anomalies = retention::anomalies(&catalog.backups(), &manifest.backup);
     manifest.backup.flags.extend(anomalies);
+    manifest.backup.flags.extend((!shrunk.is_empty()).then_some(BackupFlag::Shrunk));
     manifest.backup.seconds = u64::try_from(run.context.world.now() - manifest.backup.time).ok();
     let mut tags = manifest.backup.tags(SnapshotKind::Manifest);
     let databases = &manifest.definitions.databases;
     let names: Vec<&str> = databases.iter().map(|database| database.name.as_str()).collect();
     tags.extend(database_names::tags(&names));
-    tags.extend(database_names::shrunk_tags(&manifest.backup.shrunk_databases));
+    tags.extend(database_names::shrunk_tags(&shrunk));
     tags.extend(SliceNumbers::new(&slices).tag());
-
-    // Only the tags have these names, so that the manifest keeps its format.
-    let shrunk = std::mem::take(&mut manifest.backup.shrunk_databases);
     catalog.snapshots.push(repository::write(run, tags, manifest.encode().map_err(failed)?).await?);
-    manifest.backup.shrunk_databases = shrunk;
     Ok(BackupResult::Created {
         added_bytes: manifest.files().map(|files| files.added_bytes).sum(),
         changed_values: manifest.counts().1,
-        backup: manifest.backup,
+        // Only the tags store these names, so that the manifest keeps its format.
+        backup: BackupSummary { shrunk_databases: shrunk, ..manifest.backup },
         omitted_rows: omitted_rows(&manifest.definitions, None),
         omitted: manifest.definitions.omitted,
         down_members: manifest.down_members,
