@@ -91,6 +91,8 @@ pub struct DatabaseUsers {
     /// The schemas that have tables, by database, if a grant on a database covers only later tables
     /// (KaiwuDB).
     pub schemas_with_tables: BTreeMap<String, BTreeSet<String>>,
+    /// The names of all users, if they were requested.
+    pub all_names: BTreeSet<String>,
 }
 
 /// What is known about the password in a user's Secret.
@@ -121,6 +123,9 @@ pub struct UserRules {
 /// How an engine manages users. Each method quotes the names that it receives.
 pub trait UserManagement: Sync {
     fn rules(&self) -> UserRules;
+
+    /// Reads the names of all users.
+    fn list(&self, answers: &Answers) -> QueryResult<BTreeSet<String>>;
 
     /// Checks that this edition enforces privileges. `None` is the edition of the vendor's image.
     ///

@@ -49,3 +49,29 @@ fn explain_describes_a_user_and_a_database() {
         &(explain("cluster.db.user.ingest") + &explain("cluster.db.database.meters")),
     );
 }
+
+#[test]
+fn plan_without_the_state_names_the_undeclared_users() {
+    let site = Site::applied(STACK);
+    site.run("sandbox delete ConfigMap/plant/tsinfra-plant", 0);
+    assert!(!site.run("plan", 0).contains("does not declare"));
+
+    site.edit("user.ingest", "# user.ingest");
+    site.expect("apply --auto-approve", 0, "users that the stack does not declare: ingest.");
+    assert!(!site.run("plan", 0).contains("ingest"));
+}
+
+#[test]
+fn target_in_a_silent_cluster_is_not_reported_as_applied() {
+    let site = Site::applied(STACK);
+    site.run("stop --auto-approve", 0);
+    site.edit("database.meters", "database.other = {}\ndatabase.meters");
+
+    for target in ["cluster.db.database.other", "cluster.db.user.ingest"] {
+        site.expect(
+            &format!("apply --auto-approve --target {target}"),
+            3,
+            "cluster.db does not respond",
+        );
+    }
+}

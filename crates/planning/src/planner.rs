@@ -399,6 +399,9 @@ fn select(input: &PlanInput<'_>, full_plan: Plan, scope: &PlanScope<'_>) -> Plan
                 || selected.iter().any(|cluster| cluster.name == database.cluster)
         });
         regions::partial::restrict_impacts(input, &mut plan, &moves);
+
+        let unchecked = rules::databases::database::skip_unchecked_targets(input, &plan, selection);
+        plan.skipped.extend(unchecked.skipped);
     }
     if plan.purpose == PlanPurpose::Apply {
         plan.missing = down_members::find(input, &plan, selection, parts);

@@ -60,9 +60,13 @@ impl UserManagement for IotdbUsers {
         ))
     }
 
+    fn list(&self, answers: &Answers) -> QueryResult<BTreeSet<String>> {
+        let query = Statement::read("LIST USER");
+        Ok(answers.table(&query)?.texts(["User"])?.into_iter().flatten().collect())
+    }
+
     fn read(&self, answers: &Answers, names: &BTreeSet<&str>) -> QueryResult<DatabaseUsers> {
-        let listed = answers.table(&Statement::read("LIST USER"))?.texts(["User"])?;
-        let mut existing = Vec::from_iter(listed.into_iter().flatten());
+        let mut existing = Vec::from_iter(self.list(answers)?);
         existing.retain(|name| names.contains(name.as_str()));
         answers.require(existing.iter().flat_map(|user| [tree_privileges(user), roles(user)]))?;
         let mut users = DatabaseUsers::default();

@@ -30,6 +30,11 @@ impl UserManagement for KwdbUsers {
         }
     }
 
+    fn list(&self, answers: &Answers) -> QueryResult<BTreeSet<String>> {
+        let query = Statement::read("SELECT username FROM system.users WHERE NOT \"isRole\"");
+        Ok(answers.table(&query)?.texts(["username"])?.into_iter().flatten().collect())
+    }
+
     fn read(&self, answers: &Answers, names: &BTreeSet<&str>) -> QueryResult<DatabaseUsers> {
         let listed = Vec::from_iter(names.iter().map(|name| literal(name))).join(", ");
         let queries = [

@@ -60,6 +60,11 @@ impl UserManagement for TdengineUsers {
         ))
     }
 
+    fn list(&self, answers: &Answers) -> QueryResult<BTreeSet<String>> {
+        let query = Statement::read("SELECT name FROM information_schema.ins_users");
+        Ok(answers.table(&query)?.texts(["name"])?.into_iter().flatten().collect())
+    }
+
     fn read(&self, answers: &Answers, names: &BTreeSet<&str>) -> QueryResult<DatabaseUsers> {
         let listed = Vec::from_iter(names.iter().map(|name| sql::literal(name))).join(", ");
         let accounts = Statement::read(format!(

@@ -48,12 +48,11 @@ struct UserReader<'a> {
 
 impl UserReader<'_> {
     async fn existing(&self, scope: &UserScope) -> Result<DatabaseUsers, Outage> {
-        let names = scope.names();
         let read = async |session: &mut Session<'_>, _, _| {
             let mut answers = Answers::default();
             // The loop ends, because each round adds responses and a read has only a few rounds.
             loop {
-                match self.engine.read(&answers, &names) {
+                match scope.read(self.engine, &answers) {
                     Ok(users) => return Ok(users),
                     Err(Unanswered::Failed(why)) => return Err(QueryError::member(why)),
                     Err(Unanswered::Queries(queries)) => {

@@ -10,6 +10,7 @@ use tsinfra::plan::actions::volume::node_affinity;
 use tsinfra::plan::fix::{Fix, KubectlCall, StackChange, Subcommand};
 use tsinfra::plan::invocation::Invocation;
 use tsinfra::plan::operation::Operation;
+use tsinfra::plan::selection::content::ContentAddress;
 use tsinfra::reconcile::checkup::Checkup;
 use tsinfra::rehearsal::soak::block_on;
 use tsinfra::render::status;
@@ -48,6 +49,13 @@ impl Engineer<'_> {
         for _ in 0..ROUNDS_MAX {
             let Checkup { survey, plan, next, .. } = self.site.checkup();
             let plan = plan.ok_or("status has no plan")?;
+            if let Some(user) =
+                plan.skipped.iter().find_map(|entry| ContentAddress::parse(&entry.address))
+            {
+                self.remove_access(&user);
+                continue;
+            }
+
             // A backup that is missing or unverified does not make a cluster unhealthy.
             let next = next.filter(|next| {
                 !matches!(next.subcommand(), Some(Subcommand::Backup(_) | Subcommand::Drill(_)))
@@ -83,6 +91,13 @@ impl Engineer<'_> {
             self.site.pass(3700);
         }
         Err(format!("the advice does not heal the stack: {last}"))
+    }
+
+    /// The sandbox skips a user only if the database cannot grant the declared access.
+    fn remove_access(&mut self, user: &ContentAddress) {
+        self.site.log.push(format!("the access of {user} is removed"));
+        let declared = &mut self.site.document["cluster"][&user.cluster]["user"][&user.name];
+        declared.as_object_mut().unwrap().retain(|key, _| key == "credentials");
     }
 
     /// True if the plan with these consents reports that the stack lacks the path of a disk.

@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use db_engine::users::{DatabaseUsers, PasswordStatus, UserCondition};
+use db_engine::backup::{Answers, QueryResult};
+use db_engine::users::{DatabaseUsers, PasswordStatus, UserCondition, UserManagement};
 
 use super::DatabaseScope;
 
@@ -13,6 +14,8 @@ pub struct UserScope {
     pub users: BTreeMap<String, Option<String>>,
     /// False if the database is known not to respond. Only the Secrets are then read.
     pub queries_database: bool,
+    /// True if the names of the other users are needed too.
+    pub lists_all: bool,
 }
 
 impl UserScope {
@@ -26,11 +29,27 @@ impl UserScope {
             | UserCondition::Absent => None,
         };
         let users = [(user.to_owned(), secret)].into();
-        Self { database: database.clone(), users, queries_database: true }
+        Self { database: database.clone(), users, queries_database: true, lists_all: false }
     }
 
     pub fn names(&self) -> BTreeSet<&str> {
         self.users.keys().map(String::as_str).collect()
+    }
+
+    /// Reads the requested users from an engine's responses.
+    pub fn read(
+        &self,
+        engine: &dyn UserManagement,
+        answers: &Answers,
+    ) -> QueryResult<DatabaseUsers> {
+        let mut users = DatabaseUsers::default();
+        if !self.users.is_empty() {
+            users = engine.read(answers, &self.names())?;
+        }
+        if self.lists_all {
+            users.all_names = engine.list(answers)?;
+        }
+        Ok(users)
     }
 
     /// Returns the Secret of each user whose password is tested.

@@ -2,12 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use db_engine::drivers::driver;
 use tsinfra_model::observed::Observed;
 use tsinfra_model::observed::users::UserScope;
 use tsinfra_model::plan::operation::Operation;
-use tsinfra_model::stack::Stack;
+use tsinfra_model::stack::{Cluster, Stack};
 
 use crate::desired::members;
+use crate::model::ownership::is_managed;
 use crate::model::users::managed;
 
 /// Returns the users that the stack declares, and those that an earlier apply has declared. Only an
@@ -25,11 +27,20 @@ pub(super) fn scopes(stack: &Stack, observed: &Observed, operation: &Operation) 
         for (name, user) in &cluster.users {
             users.insert(name.clone(), Some(user.secret.clone()));
         }
-        if !users.is_empty() {
-            let queries_database = observed.topology(&cluster.name).is_some();
+
+        let queries_database = observed.topology(&cluster.name).is_some();
+        let lists_all = queries_database && has_lost_its_users(stack, observed, cluster);
+        if !users.is_empty() || lists_all {
             let database = members::database(stack, cluster);
-            scopes.push(UserScope { database, users, queries_database });
+            scopes.push(UserScope { database, users, queries_database, lists_all });
         }
     }
     scopes
+}
+
+/// True if the state that named the cluster's users is missing. Their Secrets cannot be listed.
+fn has_lost_its_users(stack: &Stack, observed: &Observed, cluster: &Cluster) -> bool {
+    observed.inventory.is_none()
+        && driver(cluster.engine).info().users.is_some()
+        && observed.sets_of(&cluster.name).any(|(key, set)| is_managed(stack, observed, key, set))
 }

@@ -65,6 +65,9 @@ pub(super) fn view(cluster: &SimCluster, scope: &UserScope) -> UserView {
             user.privileges.iter().map(|privilege| (privilege.clone(), GrantExtent::Complete));
         existing.accounts.insert(name.to_owned(), held.collect());
     }
+    if scope.lists_all {
+        existing.all_names.extend(simulated.into_iter().flat_map(|users| users.keys().cloned()));
+    }
     let status = |name: &str, secret: &str| match find(name) {
         None => PasswordStatus::Untested,
         Some(user) if user.password == password(cluster, &scope.database, secret) => {

@@ -10,6 +10,8 @@ use db_engine::engine::{Topology, TopologyMember, Unsupported, host};
 use db_engine::statement::Statement;
 
 use tsinfra_model::plan::rule::Rule;
+use tsinfra_model::plan::selection::{Address, Selection};
+use tsinfra_model::plan::{Plan, PlanPurpose};
 use tsinfra_model::stack::Cluster;
 use tsinfra_model::stack::nearest::nearest;
 use tsinfra_model::wording::summarize_names;
@@ -173,6 +175,40 @@ pub fn report_unreachable(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> 
              quorum. The next plan makes any changes that the databases or the quorum need.",
             cluster.address
         ));
+    }
+    found
+}
+
+/// Reports each targeted user or database whose cluster does not respond. The plan would otherwise
+/// show that it needs no change.
+pub fn skip_unchecked_targets(
+    input: &PlanInput<'_>,
+    plan: &Plan,
+    selection: &Selection,
+) -> Findings {
+    let mut found = Findings::default();
+    if plan.purpose != PlanPurpose::Apply {
+        return found;
+    }
+
+    for target in &selection.targets {
+        let Address::Content(content) = target else { continue };
+        let mut clusters = input.model.clusters.iter();
+        let cluster = clusters.find(|cluster| cluster.address.name() == content.cluster);
+        let Some(cluster) = cluster.filter(|cluster| cluster.topology.is_none()) else { continue };
+
+        // The plan of a new cluster has the statements already.
+        if !plan.steps.values().any(|step| plan.content_of(step).as_ref() == Some(content)) {
+            let refusal = RefusalDraft::new(
+                format!(
+                    "cannot check this {}, because {} does not respond",
+                    content.kind.word(),
+                    cluster.address
+                ),
+                "follow the advice from `tsinfra status STACK`, and apply again",
+            );
+            found.skip(content, Rule::Database, refusal);
+        }
     }
     found
 }

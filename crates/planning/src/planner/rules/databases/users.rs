@@ -9,6 +9,7 @@ use db_engine::users::{
 use tsinfra_model::observed::users::UserView;
 use tsinfra_model::plan::fix::KubectlCall;
 use tsinfra_model::plan::rule::Rule;
+use tsinfra_model::wording::{escape_untrusted, summarize_names};
 
 use crate::model::cluster::ClusterModel;
 use crate::model::users;
@@ -36,7 +37,16 @@ pub fn pending_changes(
         if let ClusterRestore::Due(..) = restores::cluster_restore(input, cluster) {
             return Some(check.after_restore(&mut findings, &usable));
         }
+        // Such a view only lists the users after a lost state, and must not hold up the recovery.
+        if view.existing.is_err()
+            && input.observed.inventory.is_none()
+            && cluster.declared.users.is_empty()
+        {
+            return None;
+        }
+
         let existing = check.existing(&mut findings, has_other_work)?;
+        check.warn_unknown_users(&mut findings, &existing);
         Some(check.changes(&mut findings, &usable, &existing))
     });
     Checked { value, findings }
@@ -142,6 +152,24 @@ impl<'a> UserCheck<'a> {
             found.skip(&cluster.address, Rule::Database, refusal);
         }
         None
+    }
+
+    /// Without the state, a removed user cannot be distinguished from one that SQL has created.
+    fn warn_unknown_users(self, found: &mut Findings, existing: &DatabaseUsers) {
+        let mut unknown = Vec::from_iter(existing.all_names.iter().map(String::as_str));
+        unknown.retain(|name| !self.cluster.declared.users.contains_key(*name));
+        unknown.retain(|name| !self.engine.rules().reserved_names.contains(name));
+        if unknown.is_empty() {
+            return;
+        }
+
+        let text = format!(
+            "the state is missing, and {} has users that the stack does not declare: {}. They keep \
+             their access. If you have removed one of them from the stack, drop it with SQL.",
+            self.cluster.address,
+            escape_untrusted(&summarize_names(&unknown))
+        );
+        found.warn_for(self.cluster.sets(), text);
     }
 
     fn changes(
