@@ -12,6 +12,7 @@ use tsinfra_model::k8s::views::{StatefulSetView, VolumeView};
 use tsinfra_model::observed::LiveObject;
 use tsinfra_model::plan::actions::expansion::bytes;
 use tsinfra_model::plan::actions::job::NodeDirectory;
+use tsinfra_model::stack::Spread;
 
 use super::displaced::{self, LocalMember, is_running, node_with_hostname};
 use super::free_volumes;
@@ -305,6 +306,7 @@ impl<'a> Supply<'a> {
         let old_node = local.old_node();
         let old_zone =
             old_node.as_ref().and_then(|name| node_with_hostname(input, name)?.label(LABEL_ZONE));
+        let spreads_over_zones = local.cluster.declared.spread == Some(Spread::Zone);
         let successor = old_node.as_ref().and_then(|name| self.successors.get(name));
         let mut crowd: BTreeMap<&str, usize> = BTreeMap::new();
         for peer in peers(local) {
@@ -328,6 +330,8 @@ impl<'a> Supply<'a> {
                     StatefulSetView(local.stateful_set()).template(),
                     &to.node.value,
                 ),
+                // The scheduler would not start the member in a different zone.
+                spreads_over_zones && to.node.label(LABEL_ZONE) != old_zone,
                 crowd.get(to.hostname.as_str()).copied(),
                 to.node.label(LABEL_ZONE) != old_zone,
                 Reverse(to.same_paths(local)),
