@@ -12,6 +12,7 @@ mod export;
 pub mod fingerprint;
 pub mod partitions;
 pub mod ranges;
+pub mod test_rows;
 pub mod windows;
 
 pub(crate) use answers::gather;
@@ -187,6 +188,10 @@ pub trait Backups: Sync {
             self.quote_database(&database.name)
         ))]
     }
+
+    /// The statements for the test rows of a drill at `now`, which is in Unix seconds. `None` if the
+    /// database cannot have another table.
+    fn test_rows(&self, database: &DatabaseDefinition, now: i64) -> Option<test_rows::TestRows>;
 
     /// Writes a database's name as an identifier in a statement.
     fn quote_database(&self, name: &str) -> String;

@@ -254,6 +254,25 @@ fn drill_with_plan_fails_if_the_upgrade_loses_rows() {
 }
 
 #[test]
+fn drill_fails_if_the_copy_loses_rows_in_a_restart() {
+    let site = Site::new("quickstart", "demo", S3);
+    site.run("backup --auto-approve", 0);
+    let set_lossy_tag = |tag: Option<&str>| {
+        let sandbox = Sandbox::open(&site.0.path().join(".tsinfra")).expect("the sandbox");
+        sandbox.modify_cluster(|cluster| cluster.backups.lossy_tag = tag.map(str::to_owned));
+    };
+
+    set_lossy_tag(Some("2.0.12-standalone"));
+    site.expect("drill --auto-approve", 3, "after a restart, the ");
+    assert!(site.backups()[0]["verified"].is_null());
+    site.expect("status --detailed-exitcode", 2, "the last drill of backup");
+
+    set_lossy_tag(None);
+    site.expect("drill --auto-approve", 0, "and the test rows of 2 databases.");
+    site.run("status --detailed-exitcode", 0);
+}
+
+#[test]
 fn backup_before_an_upgrade_deletes_no_older_backup() {
     let keys = format!("{S3}\nbefore_risky_steps = true\nkeep = {{ last = 1 }}");
     let site = Site::new("quickstart", "cluster.demo", &keys);

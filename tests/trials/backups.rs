@@ -152,7 +152,7 @@ fn elsewhere(source: &SimCluster) -> SimCluster {
 fn listed(cluster: &SimCluster) -> Vec<BackupSummary> {
     let all = cluster.backups.repositories.values().flat_map(|it| &it.snapshots);
     let snapshots = all.map(|(id, it)| ResticSnapshot::new(id.clone(), it.tags.clone()));
-    Catalog { snapshots: snapshots.collect() }.backups()
+    Catalog::new(snapshots.collect()).backups()
 }
 
 fn has_rows_of(cluster: &SimCluster, source: &SimCluster) -> bool {

@@ -23,8 +23,8 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub use backup::{
-    BackupAt, BackupOwner, BackupRequest, BackupSpec, DatabaseRestore, Repository, RestorePurpose,
-    RestoreSource, Retention,
+    BackupAt, BackupOwner, BackupRequest, BackupSpec, CopyCheck, DatabaseRestore, Repository,
+    RestorePurpose, RestoreSource, Retention,
 };
 use db_engine::cluster::{
     ClientProtocol, DatabaseSpec, Durability, EngineKind, Role, ScaleOut, VolumeContent,

@@ -116,6 +116,8 @@ pub enum FileTask<'a> {
     /// Writes units to the staging directory, once their files are beyond the positions. Prints each
     /// [`DataFile`] of the copy.
     Cut(&'a [ExportUnit], &'a LogPositions),
+    /// Prints each unit whose table index is visibly damaged.
+    FindDamagedIndexes,
     /// Moves a downloaded unit aside, and prints all units that the member has received from this
     /// backup. Fails if the member's volume has other data.
     Receive { backup: &'a str },

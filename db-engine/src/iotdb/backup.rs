@@ -21,6 +21,7 @@ use super::regions::has_tables;
 use super::repair::load_statement;
 use super::scripts::{EXPORT, IMPORT};
 use crate::backup::batch_calls::BatchCalls;
+use crate::backup::test_rows::{self, TABLE, TestRows};
 use crate::backup::{
     Answers, Backups, DatabaseDefinition, Definitions, ExportMethod, ExportUnit, FileExport,
     Fingerprint, FingerprintMethod, Instruction, LoadPosition, QueryResult, TimeRange, Unanswered,
@@ -159,6 +160,32 @@ impl Backups for Iotdb {
         let verb = if is_tree_model(&database.name) { "DELETE" } else { "DROP" };
         let text = format!("{verb} DATABASE {}", self.quote_database(&database.name));
         vec![sql::in_dialect(database, Statement::long_running(text))]
+    }
+
+    fn test_rows(&self, database: &DatabaseDefinition, now: i64) -> Option<TestRows> {
+        // A template on the database itself defines the series of all its devices.
+        let on_database = format!(" on {}", database.name);
+        let mut keys = database.definitions.iter().map(|definition| &definition.key);
+        if keys.any(|key| key.starts_with("template ") && key.ends_with(&on_database)) {
+            return None;
+        }
+
+        let name = self.quote_database(&database.name);
+        let table = format!("{name}.{TABLE}");
+        let create = if is_tree_model(&database.name) {
+            format!("CREATE TIMESERIES {table}.v INT32")
+        } else {
+            format!("CREATE TABLE {table} (v INT32 FIELD)")
+        };
+        let rows = test_rows::tuples(database, now, |number, time| format!("({time}, {number})"));
+        let insert = format!("INSERT INTO {table} (time, v) VALUES {}", rows.join(", "));
+
+        let write = [create, insert, format!("FLUSH {name}")].map(Statement::long_running);
+        let count = Statement::read(format!("SELECT count(v) AS n FROM {table}"));
+        Some(TestRows {
+            write: write.map(|statement| sql::in_dialect(database, statement)).into(),
+            count: sql::in_dialect(database, count),
+        })
     }
 
     fn quote_database(&self, name: &str) -> String {

@@ -20,6 +20,7 @@ use std::collections::BTreeMap;
 
 use self::checksums::RowHash;
 use crate::backup::partitions::PartitionFiles;
+use crate::backup::test_rows::{self, TABLE, TestRows};
 use crate::backup::windows::RangeSize;
 use crate::backup::{
     Answers, Backups, DatabaseDefinition, Definitions, ExportMethod, ExportUnit, Fingerprint,
@@ -154,6 +155,34 @@ impl Backups for KwdbBackups {
                 .collect();
         }
         vec![drop("DATABASE", sql::quote(&database.name))]
+    }
+
+    /// KWDB has no statement that flushes.
+    fn test_rows(&self, database: &DatabaseDefinition, now: i64) -> Option<TestRows> {
+        let table = format!("{}.{TABLE}", sql::quote(&database.name));
+
+        let write = if test_rows::is_created_with(database, "CREATE TS DATABASE") {
+            let rows = test_rows::tuples(database, now, |number, _| {
+                format!("(now(), {number}, {number})")
+            });
+            [
+                format!(
+                    "CREATE TABLE {table} (ts TIMESTAMPTZ NOT NULL, v INT4) TAGS (device INT4 NOT \
+                     NULL) PRIMARY TAGS (device)"
+                ),
+                format!("INSERT INTO {table} (ts, v, device) VALUES {}", rows.join(", ")),
+            ]
+        } else {
+            let rows = test_rows::tuples(database, now, |number, _| format!("({number})"));
+            [
+                format!("CREATE TABLE {table} (v INT4 PRIMARY KEY)"),
+                format!("INSERT INTO {table} (v) VALUES {}", rows.join(", ")),
+            ]
+        };
+        Some(TestRows {
+            write: write.map(Statement::long_running).into(),
+            count: Statement::read(format!("SELECT count(*) AS n FROM {table}")),
+        })
     }
 
     fn quote_database(&self, name: &str) -> String {

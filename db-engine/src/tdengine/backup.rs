@@ -20,6 +20,7 @@ mod files;
 use std::collections::BTreeMap;
 
 use crate::backup::cluster_files::ClusterFiles;
+use crate::backup::test_rows::{self, TABLE, TestRows};
 use crate::backup::windows::RangeSize;
 use crate::backup::{
     Answers, Backups, DatabaseDefinition, DatabaseShape, Definitions, ExportMethod, ExportUnit,
@@ -162,6 +163,29 @@ impl Backups for TdengineBackups {
             Statement::long_running(format!("DELETE FROM {path} WHERE {filter}"))
         };
         schema::tables(database).iter().map(delete).collect()
+    }
+
+    fn test_rows(&self, database: &DatabaseDefinition, now: i64) -> Option<TestRows> {
+        // Such a database rejects a second supertable.
+        if test_rows::is_created_with(database, "SINGLE_STABLE 1") {
+            return None;
+        }
+
+        let name = self.quote_database(&database.name);
+        let table = format!("{name}.{TABLE}");
+        let rows = test_rows::tuples(database, now, |number, time| {
+            format!("{table}_{number} USING {table} TAGS ({number}) VALUES ({time}, {number})")
+        });
+
+        let write = [
+            format!("CREATE STABLE {table} (ts TIMESTAMP, v INT) TAGS (device INT)"),
+            format!("INSERT INTO {}", rows.join(" ")),
+            format!("FLUSH DATABASE {name}"),
+        ];
+        Some(TestRows {
+            write: write.map(Statement::long_running).into(),
+            count: Statement::read(format!("SELECT count(*) AS n FROM {table}")),
+        })
     }
 
     fn quote_database(&self, name: &str) -> String {

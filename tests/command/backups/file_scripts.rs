@@ -208,11 +208,13 @@ fn cut_flushes_again_if_a_free_page_may_be_overwritten() {
 #[test]
 fn cut_refuses_a_sparse_table_index() {
     let volume = Volume::with_vnode();
+    assert_eq!(volume.run(FileTask::FindDamagedIndexes).as_deref(), Ok(""));
     let index = fs::File::options().write(true).open(volume.path("vnode/vnode2/meta/main.tdb"));
     index.and_then(|index| index.set_len(2 << 30)).expect("a sparse file");
 
     let error = volume.cut(5).expect_err("a damaged index");
     assert!(error.contains("the table index of vnode2 is damaged"), "{error}");
+    assert_eq!(volume.run(FileTask::FindDamagedIndexes).as_deref(), Ok("vnode2\n"));
 }
 
 #[test]

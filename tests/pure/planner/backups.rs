@@ -74,7 +74,7 @@ fn listed(world: &Sandbox) -> Vec<BackupSummary> {
     let cluster = world.snapshot();
     let all = cluster.backups.repositories.values().flat_map(|it| &it.snapshots);
     let snapshots = all.map(|(id, it)| ResticSnapshot::new(id.clone(), it.tags.clone()));
-    Catalog { snapshots: snapshots.collect() }.backups()
+    Catalog::new(snapshots.collect()).backups()
 }
 
 fn ids(world: &Sandbox) -> Vec<String> {

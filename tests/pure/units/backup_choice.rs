@@ -142,7 +142,7 @@ fn time_range_selects_the_newest_backup_that_has_its_start() {
 fn checks_read_each_part_of_a_large_repository_in_turn() {
     let large = BackupSummary { bytes: 25 << 30, ..backup(100, "east", "a") };
     let snapshot = |tags| ResticSnapshot::new(String::new(), tags);
-    let mut catalog = Catalog { snapshots: vec![snapshot(large.tags(SnapshotKind::Manifest))] };
+    let mut catalog = Catalog::new(vec![snapshot(large.tags(SnapshotKind::Manifest))]);
     let mut parts = Vec::new();
     for _ in 0..4 {
         let (part, mut tags) = (catalog.next_part(), large.tags(SnapshotKind::Drill));

@@ -7,7 +7,7 @@ use tsinfra::backup::summary::BackupSummary;
 fn read(mut tags: Vec<String>) -> Option<DatabaseNames> {
     let backup = BackupSummary { id: "first".to_owned(), ..BackupSummary::default() };
     tags.extend(backup.tags(SnapshotKind::Manifest));
-    let catalog = Catalog { snapshots: vec![ResticSnapshot::new(String::new(), tags)] };
+    let catalog = Catalog::new(vec![ResticSnapshot::new(String::new(), tags)]);
     catalog.database_names().remove("first")
 }
 

@@ -34,7 +34,7 @@ fn manifest(id: &str, numbers: &BTreeSet<u64>) -> ResticSnapshot {
 }
 
 fn store(snapshots: &[ResticSnapshot]) -> SliceStore {
-    SliceStore::new(&Catalog { snapshots: snapshots.to_vec() }, &backup("", "east").series)
+    SliceStore::new(&Catalog::new(snapshots.to_vec()), &backup("", "east").series)
 }
 
 #[test]
@@ -88,7 +88,7 @@ proptest! {
         snapshots.extend((1..2000).map(|number| slice("east", number, None)));
         snapshots.push(slice("west", 2000, None));
         let series = backup("", "east").series;
-        let [_, deleted] = Catalog { snapshots }.snapshots_to_delete(&series, &["expired".to_owned()].into(), now);
+        let [_, deleted] = Catalog::new(snapshots).snapshots_to_delete(&series, &["expired".to_owned()].into(), now);
         let deleted = BTreeSet::from_iter(deleted.iter().map(|id| id.parse::<u64>().unwrap()));
         let unused = &if now > WEEK { (1..2000).collect() } else { expired } - &kept;
         prop_assert!(deleted.is_subset(&unused));
@@ -101,7 +101,7 @@ proptest! {
 fn a_damaged_slice_marks_every_backup_that_has_it() {
     let all = [("a", [1, 2]), ("b", [1, 3]), ("c", [3, 4])];
     let snapshots = all.map(|(id, numbers)| manifest(id, &numbers.into())).into();
-    let mut catalog = Catalog { snapshots };
+    let mut catalog = Catalog::new(snapshots);
     catalog.snapshots.push(slice("east", 1, None));
     let mut tags = backup("a", "east").tags(SnapshotKind::Damage);
     tags.extend(catalog.slice_tag("1"));

@@ -33,6 +33,7 @@ mod load;
 mod compare;
 mod damaged_file;
 mod verify;
+mod test_rows;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
@@ -218,6 +219,12 @@ impl Handover<'_> {
             }
             (BackupTask::Compare, TaskOutput::Selected(restore)) => {
                 return verify::compare_again(run, restore).await.map(Some);
+            }
+            (BackupTask::WriteTestRows, TaskOutput::Selected(restore)) => {
+                test_rows::write(run, &restore).await?;
+            }
+            (BackupTask::ReadTestRows, TaskOutput::Selected(restore)) => {
+                return test_rows::read(run, restore).await.map(Some);
             }
             (BackupTask::Check, _) => repository::check(run, catalog.next_part()).await?,
             (BackupTask::Record { id, seconds }, _) => {

@@ -163,9 +163,16 @@ impl BackupSummary {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Catalog {
     pub snapshots: Vec<ResticSnapshot>,
+    /// The snapshot ID and the encoded text of the last manifest that was read. A backup needs its
+    /// predecessor's manifest at its start and at its end.
+    pub last_manifest: Option<(String, String)>,
 }
 
 impl Catalog {
+    pub fn new(snapshots: Vec<ResticSnapshot>) -> Self {
+        Self { snapshots, last_manifest: None }
+    }
+
     pub(super) fn of_kind(&self, kind: SnapshotKind) -> impl Iterator<Item = &ResticSnapshot> {
         self.snapshots.iter().filter(move |snapshot| snapshot.is(kind))
     }

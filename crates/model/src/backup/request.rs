@@ -34,6 +34,8 @@ pub enum DataRequest<'a> {
     /// Identifies a database's tables that were created until a time, or else all its tables.
     TableCensus(&'a DatabaseScope, &'a str, Option<i64>),
     Fingerprint(&'a DatabaseScope, &'a DatabaseDefinition, TimeRange, FingerprintMethod),
+    /// Counts the rows that [`DataOperation::WriteTestRows`] has written.
+    TestRows(&'a DatabaseScope, &'a DatabaseDefinition),
     /// Runs an operation on one member.
     Operate(&'a DatabaseScope, &'a MemberHandle, DataOperation<'a>),
     /// Reads the security label of the processes in a pod's container. The response is a
@@ -53,6 +55,7 @@ pub enum DataResponse {
     Summaries(WindowSummaries),
     TableCensus(Option<TableCensus>),
     Fingerprint(Fingerprint),
+    TestRows(u64),
     /// The lines that the operation's scripts have printed.
     Operate(Vec<String>),
     /// The database has rejected one definition of a [`DataOperation::Define`]. The earlier ones
@@ -117,6 +120,8 @@ pub enum DataOperation<'a> {
         found: &'a DatabaseDefinition,
     },
     DeleteRows(&'a DatabaseDefinition, TimeRange),
+    /// Writes a drill's test rows at this time, in Unix seconds.
+    WriteTestRows(&'a DatabaseDefinition, i64),
     /// Deletes a database with all its rows.
     Drop(&'a DatabaseDefinition),
     /// Deletes the files in the member's staging directory. A Job does this itself, unless it is
@@ -181,6 +186,7 @@ impl DataOperation<'_> {
             }
             Self::DropExtras { wanted, found } => engine.drop_extras(wanted, found),
             Self::DeleteRows(database, range) => engine.delete_rows(database, range),
+            Self::WriteTestRows(database, now) => engine.test_rows(database, now)?.write,
             Self::Drop(database) => engine.drop_database(database),
         };
         Some(statements.into_iter().map(Instruction::Sql).collect())

@@ -85,5 +85,5 @@ pub fn uploaded(output: &str) -> Result<MemberFiles, ResticOutputError> {
 /// The output is not a list of snapshots.
 pub fn catalog(output: &str) -> Result<Catalog, ResticOutputError> {
     let snapshots = serde_json::from_str(output).map_err(ResticOutputError::Snapshots)?;
-    Ok(Catalog { snapshots })
+    Ok(Catalog::new(snapshots))
 }

@@ -92,6 +92,10 @@ pub enum BackupTask {
     Verify,
     /// Compares the fingerprints of a cluster that was restored earlier, and changes nothing.
     Compare,
+    /// Writes new tables and rows to each database of a drill's copy.
+    WriteTestRows,
+    /// Checks that the copy still has its test rows and its restored rows.
+    ReadTestRows,
     /// Verifies the structure of the repository, and reads the next part of its data.
     Check,
     /// Stores in the repository that a drill has restored the backup `id` in `seconds`.
@@ -216,6 +220,8 @@ impl BackupTask {
             Self::Load => "load",
             Self::Verify => "verify",
             Self::Compare => "compare",
+            Self::WriteTestRows => "write",
+            Self::ReadTestRows => "read",
             Self::Check => "check",
             Self::Record { .. } => "record",
             Self::Close { .. } => "close",
@@ -223,7 +229,7 @@ impl BackupTask {
     }
 
     pub fn changes_database(&self) -> bool {
-        matches!(self, Self::Load | Self::Verify)
+        matches!(self, Self::Load | Self::Verify | Self::WriteTestRows)
     }
 }
 
@@ -285,6 +291,13 @@ pub enum BackupResult {
     Compared {
         backup: BackupSummary,
         compared_values: u64,
+    },
+    /// A drill's copy has kept its rows across a restart.
+    Exercised {
+        /// The databases that got test rows.
+        tested: Vec<String>,
+        /// The databases whose TTL or schema allows no test rows.
+        untested: Vec<String>,
     },
     Verified {
         backup: BackupSummary,

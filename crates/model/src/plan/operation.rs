@@ -136,7 +136,7 @@ impl Operation {
                 BackupRequest::Create(_) | BackupRequest::CreateInTurn(_) => CommandKind::Backup,
                 BackupRequest::List(_) | BackupRequest::Describe { .. } => CommandKind::ListBackups,
                 BackupRequest::Restore { .. } => CommandKind::Restore,
-                BackupRequest::Compare | BackupRequest::Record { .. } => CommandKind::Drill,
+                BackupRequest::CheckCopy(_) | BackupRequest::Record { .. } => CommandKind::Drill,
             },
             Self::Drill { .. } | Self::EndDrill { .. } => CommandKind::Drill,
             Self::Destroy

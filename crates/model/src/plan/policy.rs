@@ -175,6 +175,8 @@ fn backup_kind(step: &Step) -> Option<Repair> {
         | BackupTask::Close { .. } => Some(Repair::Backup),
         BackupTask::Describe { .. }
         | BackupTask::Compare
+        | BackupTask::WriteTestRows
+        | BackupTask::ReadTestRows
         | BackupTask::Check
         | BackupTask::Record { .. } => Some(Repair::Drill),
         BackupTask::Select { .. } | BackupTask::Load | BackupTask::Verify => None,

@@ -255,12 +255,20 @@ pub enum BackupRequest {
         source: Box<RestoreSource>,
         part: DatabaseRestore,
     },
-    /// The part of a drill that follows the changes to its copy: compares the rows of every cluster
-    /// with the backup that it was restored from.
-    Compare,
+    /// A part of a drill that works on its restored copy.
+    CheckCopy(CopyCheck),
     /// The last part of a drill: checks the repository, and records that the backup `id` was
     /// restored in `seconds`.
     Record { backup: String, id: String, seconds: u64 },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CopyCheck {
+    /// Compares the rows with the backup, after the stack's changes.
+    Compare,
+    WriteTestRows,
+    /// Reads the test rows and the restored rows, after a restart.
+    ReadTestRows,
 }
 
 impl BackupRequest {

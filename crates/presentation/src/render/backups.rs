@@ -14,7 +14,7 @@ use tsinfra_model::backup::task::BackupResult;
 use tsinfra_model::backup::{format_time, job, scratch};
 use tsinfra_model::observed::Observed;
 use tsinfra_model::stack::{BackupSpec, Stack};
-use tsinfra_model::wording::{approximate_duration, bytes, count, seconds};
+use tsinfra_model::wording::{approximate_duration, bytes, count, seconds, summarize_names};
 
 use super::paint::Paint;
 use super::text::{escape_untrusted, paragraph};
@@ -164,6 +164,17 @@ pub fn result(result: &BackupResult, paint: Paint) -> String {
         }
         BackupResult::Compared { compared_values, .. } => {
             let text = format!("The fingerprints of {} still match.", values(*compared_values));
+            return escaped(&text, "");
+        }
+        BackupResult::Exercised { tested, untested } => {
+            let mut text = format!(
+                "After a restart, the copy still has the restored rows, and the test rows of {}.",
+                count(tested.len(), "database")
+            );
+            if !untested.is_empty() {
+                let names = summarize_names(&Vec::from_iter(untested.iter().map(String::as_str)));
+                text += &format!(" The TTL or the schema of {names} allows no test rows.");
+            }
             return escaped(&text, "");
         }
         BackupResult::Verified { backup } => {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tsinfra_execution::apply::event::{StepEvent, StepEventKind};
+use tsinfra_model::backup::task::BackupTask;
 use tsinfra_model::plan::Plan;
 use tsinfra_model::plan::impact::typical_seconds;
 use tsinfra_model::plan::step::{Step, StepId, Until};
@@ -129,7 +130,14 @@ impl RunningStep {
     }
 }
 
-/// True if a drill reports the step: it starts the members, or it uses the backup.
+/// True if a drill reports the step: it starts or stops members, or it works with the backup.
 fn is_milestone(step: &Step) -> bool {
-    step.action.backup().is_some() || matches!(step.until, Until::RolledOut { .. })
+    match step.action.backup().map(|action| &action.task) {
+        // Every part of a drill has these steps.
+        Some(BackupTask::Open { .. } | BackupTask::Select { .. } | BackupTask::Close { .. }) => {
+            false
+        }
+        Some(_) => true,
+        None => matches!(step.until, Until::RolledOut { .. }),
+    }
 }

@@ -1,10 +1,11 @@
-//! A drill: restores a backup into a temporary stack, deletes that stack, and records the result in
-//! the repository.
+//! A drill: restores a backup into a temporary stack, checks that the copy keeps working, deletes
+//! that stack, and records the result in the repository.
 //!
 //! Each part is an ordinary plan. The user approves the first one, which shows what the drill
 //! creates.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use tsinfra_execution::apply::StepOutcome;
@@ -13,10 +14,10 @@ use tsinfra_model::backup::contents::BackupLookup;
 use tsinfra_model::backup::scratch;
 use tsinfra_model::backup::task::BackupResult;
 use tsinfra_model::inventory::history::CommandKind;
-use tsinfra_model::plan::operation::Operation;
+use tsinfra_model::plan::operation::{Maintenance, Operation};
 use tsinfra_model::plan::selection::Selection;
 use tsinfra_model::plan::{Plan, PlanPurpose};
-use tsinfra_model::stack::{BackupAt, BackupRequest, BackupSpec, RestorePurpose, Stack};
+use tsinfra_model::stack::{BackupAt, BackupRequest, BackupSpec, CopyCheck, RestorePurpose, Stack};
 use tsinfra_model::wording::truncate;
 use tsinfra_model::world::records::StackRecords;
 use tsinfra_planning::planner::rules::databases::durations;
@@ -141,7 +142,7 @@ struct DrillRun<'a> {
 struct CopyOutcome {
     end: ReconcileEnd,
     has_started: bool,
-    /// The duration of the restore, if it has brought back every row and definition.
+    /// The duration of the restore, if it has brought back every row and definition, and the copy works.
     restore_seconds: Option<u64>,
 }
 
@@ -266,7 +267,16 @@ impl DrillRun<'_> {
         }
         if drill.with_plan && matches!(end, Ok(ReconcileEnd::Complete)) {
             on_part("Comparing the rows of the changed copy with the backup.");
-            end = parts.compare(changed).await;
+            end = parts.run(changed, parts.check(CopyCheck::Compare)).await;
+        }
+        if restore_seconds.get().is_some() && matches!(end, Ok(ReconcileEnd::Complete)) {
+            on_part("Writing to the copy, restarting it, and reading it again.");
+            end = Box::pin(parts.exercise(if drill.with_plan { changed } else { restored })).await;
+
+            // After the stack's changes, the backup may not be at fault.
+            if !drill.with_plan && !matches!(end, Ok(ReconcileEnd::Complete)) {
+                restore_seconds.set(None);
+            }
         }
         // The copy is removed even after a failure or Ctrl-C. A second Ctrl-C ends the process.
         let uninterrupted = Reconciler { stop: &AtomicBool::new(false), ..parts.reconciler };
@@ -351,14 +361,46 @@ impl DrillParts<'_> {
     }
 
     pub(super) async fn apply(&self, stack: &Stack) -> Result<ReconcileEnd, PlanError> {
-        let request = self.request(stack, Operation::Drill { command: self.command.to_owned() });
-        Ok(self.reconciler.run(&request).await?.1)
+        self.run(stack, Operation::Drill { command: self.command.to_owned() }).await
     }
 
-    async fn compare(&self, stack: &Stack) -> Result<ReconcileEnd, PlanError> {
-        let (command, request) = (self.command.to_owned(), BackupRequest::Compare);
-        let request = self.request(stack, Operation::Backup { command, request });
-        Ok(self.reconciler.run(&request).await?.1)
+    async fn run(&self, stack: &Stack, operation: Operation) -> Result<ReconcileEnd, PlanError> {
+        Ok(Box::pin(self.reconciler.run(&self.request(stack, operation))).await?.1)
+    }
+
+    fn check(&self, check: CopyCheck) -> Operation {
+        let request = BackupRequest::CheckCopy(check);
+        Operation::Backup { command: self.command.to_owned(), request }
+    }
+
+    /// A stop restarts all members at once, so its time does not grow with their number.
+    async fn exercise(&self, stack: &Stack) -> Result<ReconcileEnd, PlanError> {
+        let clusters = BTreeSet::from_iter(stack.clusters.keys().cloned());
+        let command = self.command.to_owned();
+
+        // The conclusion of a stop would ask the user to start the copy.
+        let on_event = |event: ReconcileEvent<'_>| match event {
+            ReconcileEvent::Converged(_) => {}
+            event => (self.reconciler.on_event)(event),
+        };
+        let reconciler = Reconciler { on_event: &on_event, ..self.reconciler };
+        let parts = DrillParts { reconciler, ..*self };
+
+        for operation in [
+            self.check(CopyCheck::WriteTestRows),
+            Operation::Maintenance {
+                command: command.clone(),
+                task: Maintenance::Stop(clusters.clone()),
+            },
+            Operation::Maintenance { command, task: Maintenance::Start(clusters) },
+            self.check(CopyCheck::ReadTestRows),
+        ] {
+            match parts.run(stack, operation).await? {
+                ReconcileEnd::Complete => {}
+                end => return Ok(end),
+            }
+        }
+        Ok(ReconcileEnd::Complete)
     }
 
     pub(super) async fn tear_down(

@@ -73,6 +73,7 @@ impl Sandbox {
             | DataRequest::Command(scope, ..)
             | DataRequest::Definitions(scope, _)
             | DataRequest::TimeBounds(scope, _)
+            | DataRequest::TestRows(scope, _)
             | DataRequest::Windows(scope, _)
             | DataRequest::Summaries(scope, ..)
             | DataRequest::TableCensus(scope, ..)

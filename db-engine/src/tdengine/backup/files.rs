@@ -111,6 +111,7 @@ impl ClusterFiles for TdengineFiles {
         match task {
             FileTask::DigestMetadata => script(CUT, "digest", Vec::new()),
             FileTask::CutMetadata => script(CUT, "metadata", Vec::new()),
+            FileTask::FindDamagedIndexes => script(CUT, "damaged", Vec::new()),
             FileTask::ReadPositions(units) => {
                 script(CUT, "positions", units.iter().map(ToString::to_string).collect())
             }

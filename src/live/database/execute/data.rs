@@ -210,6 +210,13 @@ async fn serve(
             };
             DataResponse::Fingerprint(read(api, scope, sessions, fingerprint).await?)
         }
+        DataRequest::TestRows(scope, database) => {
+            let rows = engine(scope)?.test_rows(database, 0);
+            let rows = rows.ok_or(DataAccessError::UnsupportedOperation)?;
+            DataResponse::TestRows(
+                read(api, scope, 1, |_, answers| rows.read_count(answers)).await?,
+            )
+        }
         DataRequest::Operate(scope, member, operation) => {
             operate(api, scope, member, operation, has_sent).await?
         }

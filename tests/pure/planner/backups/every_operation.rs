@@ -78,7 +78,7 @@ impl Scene {
             task(Operation::Drill { command: command.clone() }),
             task(Operation::EndDrill { command }),
             task(Operation::Expand([(claim, "30Gi".to_owned())].into())),
-            requested(stack, BackupRequest::Compare),
+            requested(stack, BackupRequest::CheckCopy(tsinfra::stack::CopyCheck::Compare)),
             requested(
                 stack,
                 BackupRequest::Describe {
@@ -131,7 +131,7 @@ fn number(operation: &Operation) -> usize {
         Operation::Drill { .. } => 17,
         Operation::EndDrill { .. } => 18,
         Operation::Expand(_) => 19,
-        Operation::Backup { request: BackupRequest::Compare, .. } => 20,
+        Operation::Backup { request: BackupRequest::CheckCopy(_), .. } => 20,
         Operation::Backup { request: BackupRequest::Describe { .. }, .. } => 21,
     }
 }

@@ -67,7 +67,10 @@ pub(super) async fn compare(
     let method = restore.manifest.method;
     let thorough =
         if method == FingerprintMethod::Statistics { FingerprintMethod::Decoded } else { method };
-    let first = if run.context.plan.command_kind == CommandKind::Drill { thorough } else { method };
+    // A copy that has had writes was decoded before them.
+    let decodes = run.context.plan.command_kind == CommandKind::Drill
+        && restore.target != RestoreTarget::Existing;
+    let first = if decodes { thorough } else { method };
     // Each node hashes the rows of one query on a single thread.
     let parallel_reads = if method == FingerprintMethod::RowHashes { run.workers.len() } else { 1 };
     let mut stored = restore.manifest.fingerprints.values().flatten();

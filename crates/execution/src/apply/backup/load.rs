@@ -43,11 +43,12 @@ pub(super) async fn run(
 ) -> Result<RestoreProgress, StepOutcome> {
     let copied = match restore.policy.files.clone().as_deref() {
         Some(FileRestore::Install { pools, keeps_expired_rows, .. }) => {
-            install::run(run, catalog, &restore.manifest, pools, *keeps_expired_rows).await?;
+            Box::pin(install::run(run, catalog, &restore.manifest, pools, *keeps_expired_rows))
+                .await?;
             return Ok(restore);
         }
         Some(FileRestore::FromCopy(copy)) => {
-            Some(from_copy::survey(run, copy, &mut restore).await?)
+            Some(Box::pin(from_copy::survey(run, copy, &mut restore)).await?)
         }
         None if restore.manifest.layout.is_empty() => None,
         None => {

@@ -139,7 +139,15 @@ pub(super) async fn read_manifest(
     backup: &BackupSummary,
 ) -> Result<BackupManifest, StepOutcome> {
     let snapshot = catalog.manifest(&backup.id).ok_or_else(out_of_order)?.to_owned();
-    let command = WorkerCommand::Read { snapshot };
-    let text = read(run, catalog, "reading the manifest", backup, command).await?;
-    Ok(BackupManifest { backup: backup.clone(), ..BackupManifest::decode(&text).map_err(failed)? })
+    let text = match catalog.last_manifest.take() {
+        Some((known, text)) if known == snapshot => text,
+        _ => {
+            let command = WorkerCommand::Read { snapshot: snapshot.clone() };
+            read(run, catalog, "reading the manifest", backup, command).await?
+        }
+    };
+
+    let manifest = BackupManifest::decode(&text).map_err(failed)?;
+    catalog.last_manifest = Some((snapshot, text));
+    Ok(BackupManifest { backup: backup.clone(), ..manifest })
 }

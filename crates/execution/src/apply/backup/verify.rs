@@ -169,7 +169,7 @@ pub(super) async fn compare_again(
     )))
 }
 
-fn summarize(mismatches: &[String]) -> String {
+pub(super) fn summarize(mismatches: &[String]) -> String {
     let more = mismatches.len().saturating_sub(MISMATCHES_SHOWN);
     let more = if more > 0 { format!("; and {more} more") } else { String::new() };
     mismatches[..mismatches.len().min(MISMATCHES_SHOWN)].join("; ") + &more

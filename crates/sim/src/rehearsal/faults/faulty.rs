@@ -523,6 +523,7 @@ fn describe_data_request(request: &DataRequest<'_>) -> Option<String> {
         | DataRequest::Command(..)
         | DataRequest::ProcessLabel(..)
         | DataRequest::TimeBounds(..)
+        | DataRequest::TestRows(..)
         | DataRequest::Windows(..)
         | DataRequest::Summaries(..)
         | DataRequest::TableCensus(..)
@@ -545,6 +546,7 @@ fn describe_data_request(request: &DataRequest<'_>) -> Option<String> {
                 | DataOperation::CreateAsDeclared(..) => "create definitions",
                 DataOperation::DropExtras { .. } => "drop extra tables",
                 DataOperation::DeleteRows(..) => "delete rows",
+                DataOperation::WriteTestRows(..) => "write test rows",
                 DataOperation::Drop(_) => "drop a database",
                 DataOperation::ListPartitions(_) | DataOperation::ReadCheckpoints => return None,
                 DataOperation::Files(_) => "copy data directories",

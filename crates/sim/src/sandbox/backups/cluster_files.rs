@@ -57,7 +57,7 @@ pub(super) fn run(
         FileTask::ReadPositions(units) => {
             return Ok(units.iter().map(|unit| format!("{unit} 0")).collect());
         }
-        FileTask::Flush(_) => {}
+        FileTask::Flush(_) | FileTask::FindDamagedIndexes => {}
         FileTask::ListFiles(units, _) => {
             return Ok(rows::list_files(cluster, scope, topology()?, units));
         }

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use db_engine::backup::cluster_files::TableCensus;
 use db_engine::backup::partitions::WindowSummaries;
+use db_engine::backup::test_rows;
 use db_engine::backup::windows::RangeSize;
 use db_engine::backup::{
     DatabaseDefinition, Definition, Definitions, ExportUnit, Fingerprint, FingerprintMethod,
@@ -113,6 +114,12 @@ pub(super) fn serve(
                 database_id: 0,
                 windows: windows.iter().filter_map(summary).collect(),
             })
+        }
+        DataRequest::TestRows(_, database) => {
+            let series = rows(&database.name).find(|(name, _)| *name == test_rows::TABLE);
+            DataResponse::TestRows(
+                series.map_or(0, |(_, series)| series.end.abs_diff(series.start)),
+            )
         }
         // Each series is a table, and all were created at the same time.
         DataRequest::TableCensus(_, database, _) => {
@@ -392,6 +399,14 @@ pub(super) fn operate(
             }
             backups.detached.retain(|_, windows| !windows.is_empty());
             cluster.revision += 1;
+        }
+        DataOperation::WriteTestRows(database, now) => {
+            let end = now + i64::from(test_rows::ROWS);
+            let series = SimSeries { start: now, end, value: 0, bytes: 0 };
+            let rows = backups.rows.entry(key.to_owned()).or_default();
+            rows.entry(database.name.clone())
+                .or_default()
+                .insert(test_rows::TABLE.to_owned(), series);
         }
         // The database's simulator keeps the emptied database.
         DataOperation::Drop(database) => {

@@ -1,6 +1,7 @@
 # Copies a consistent state of a running dnode's files to the staging directory. It follows client.sh and journal.sh.
 #   digest                     print a digest of the schemas and of the vnodes' placement, or `busy` during a transaction
 #   metadata                   copy the mnode, which must be the leader, and print like `digest`
+#   damaged                    print each vnode whose table index is a huge sparse file
 #   positions VGROUP...        print the last log index of each vnode
 #   list (VGROUP INDEX)...     print the data files of each vnode, once they have the entry after that index
 #   vnodes (VGROUP INDEX)...   copy each vnode from that moment on, and print the copy like `list`
@@ -172,13 +173,12 @@ copy_journal() {
   done
 }
 
-# refuse_sparse_index VNODE
-refuse_sparse_index() {
+# has_sparse_index VNODE. A damaged free list gives new pages arbitrary numbers.
+has_sparse_index() {
   local size blocks
-  read -r size blocks < <(stat -c '%s %b' "$1/meta/main.tdb") || return
+  read -r size blocks < <(stat -c '%s %b' "$1/meta/main.tdb") || exit
   # No compression of a file system comes near this ratio.
-  [ "$size" -lt $((1 << 30)) ] || [ "$size" -lt $((blocks * 512 * 100)) ] || fail "the table index of ${1##*/} is damaged: it is a \
-sparse file of $size bytes. Set \`method = \"slices\"\`, take a backup, and restore that backup into a new cluster"
+  [ "$size" -ge $((1 << 30)) ] && [ "$size" -ge $((blocks * 512 * 100)) ]
 }
 
 # check_index VNODE COPY PAGE_SIZE fails if the copy may lack the committed contents of a reused free page.
@@ -227,7 +227,9 @@ try_vnode() {
   # The log and the cache are not needed after a commit.
   local copied=("$vnode"/{vnode.json,sync,meta/main.tdb} "$vnode"/meta/@(invert) "$vnode"/tq/@(subscribe))
   before=$(stamp "${copied[@]}")
-  has_committed "$@" && refuse_sparse_index "$vnode" || return
+  has_committed "$@" || return
+  ! has_sparse_index "$vnode" || fail "the table index of vnode$1 is damaged: it is a huge sparse file. Set \
+\`method = \"slices\"\`, take a backup, and restore that backup into a new cluster"
   rm -rf "$to" && mkdir -p "$to"/{meta,tq,tsdb} || exit
   for path in "${copied[@]}"; do
     cp -R "$path" "$to/${path#"$vnode"/}" || return
@@ -259,6 +261,7 @@ expect "$data" '.docker-entrypoint-*|.running|.udf*|.taosudf*|backup|dnode|explo
 case $command in
   digest) digest;;
   metadata) cut_metadata;;
+  damaged) for vnode in "$data"/vnode/vnode+([0-9]); do ! has_sparse_index "$vnode" || echo "${vnode##*/}"; done;;
   positions) for vgroup; do position "$vgroup"; done;;
   list) while [ $# != 0 ]; do repeat has_committed "$1" "$2"; print_files "$1" "$data/vnode/vnode$1"; shift 2; done;;
   vnodes) while [ $# != 0 ]; do repeat try_vnode "$1" "$2"; print_files "$1" "files/$1"; shift 2; done;;

@@ -20,9 +20,9 @@ pub fn steps(input: &PlanInput<'_>, plan: &mut PlanDraft, request: &BackupReques
         | BackupRequest::CreateInTurn(names)
         | BackupRequest::List(names) => names.as_slice(),
         BackupRequest::Record { backup, .. } => std::slice::from_ref(backup),
-        BackupRequest::Compare => {
+        BackupRequest::CheckCopy(check) => {
             for cluster in &input.model.clusters {
-                restore::compare_again(input, plan, cluster);
+                restore::check_copy(input, plan, cluster, *check);
             }
             return;
         }

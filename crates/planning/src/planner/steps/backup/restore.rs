@@ -15,7 +15,7 @@ use tsinfra_model::backup::task::{
 };
 use tsinfra_model::plan::effect::{DeletedData, Effect};
 use tsinfra_model::plan::step::{StepId, StepName};
-use tsinfra_model::stack::{DatabaseRestore, RestoreSource};
+use tsinfra_model::stack::{CopyCheck, DatabaseRestore, RestoreSource};
 use tsinfra_model::wording::summarize_names;
 
 use super::chain::TaskChain;
@@ -83,16 +83,32 @@ pub fn database(
     }
 }
 
-/// Plans another comparison of a restored cluster's rows with its backup.
-pub fn compare_again(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &ClusterModel<'_>) {
-    let Some((source, pool)) =
-        cluster.declared.restore.as_ref().zip(cluster.storage_pools().next())
-    else {
+/// Plans a check of a drill's restored copy.
+pub fn check_copy(
+    input: &PlanInput<'_>,
+    plan: &mut PlanDraft,
+    cluster: &ClusterModel<'_>,
+    check: CopyCheck,
+) {
+    let Some(source) = &cluster.declared.restore else { return };
+
+    // Each member has its own table indexes. A repository's PVC may allow Jobs on only one node.
+    let has_indexes =
+        cluster.engine.info().backups.is_some_and(|engine| engine.cluster_files().is_some());
+    let needs_all =
+        check == CopyCheck::ReadTestRows && has_indexes && source.repository.claim.is_none();
+    let addresses = cluster.storage_pools().flat_map(|pool| pool.addresses());
+    let mut members = Vec::from_iter(addresses.map(|address| host(address).to_owned()));
+    if members.is_empty() {
         return;
-    };
+    }
+    if !needs_all {
+        members.truncate(1);
+    }
+
     let address = cluster.address.to_string();
     let mut chain = TaskChain::new(input, address, cluster, &source.repository, BTreeSet::new());
-    chain.open(plan, vec![tsinfra_model::names::pod(&pool.stateful_set, 0).name], false);
+    chain.open(plan, members, false);
     let select = BackupTask::Select {
         source: Box::new(source.clone()),
         part: None,
@@ -100,13 +116,23 @@ pub fn compare_again(input: &PlanInput<'_>, plan: &mut PlanDraft, cluster: &Clus
         attempt: None,
         policy: RestorePolicy::default(),
     };
-    chain.then(plan, select, "read the manifest of the backup", "it has the fingerprints");
-    chain.then(
-        plan,
-        BackupTask::Compare,
-        "compare the rows with the manifest again",
-        "a member that starts does not prove that it has kept its data",
-    );
+    chain.then(plan, select, "read the manifest of the backup", "it lists the restored databases");
+
+    const MAY_LOSE: &str = "a member that starts does not prove that it has kept its data";
+    let (task, title, because) = match check {
+        CopyCheck::Compare => {
+            (BackupTask::Compare, "compare the rows with the manifest again", MAY_LOSE)
+        }
+        CopyCheck::WriteTestRows => (
+            BackupTask::WriteTestRows,
+            "create a table in each database of the copy, and write test rows",
+            "equal rows do not prove that a database accepts new ones",
+        ),
+        CopyCheck::ReadTestRows => {
+            (BackupTask::ReadTestRows, "count the test rows and the restored rows", MAY_LOSE)
+        }
+    };
+    chain.then(plan, task, title, because);
     chain.close(plan, None);
 }
 

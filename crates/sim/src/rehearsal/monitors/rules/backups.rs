@@ -59,6 +59,7 @@ impl SafetyMonitor {
                     FileTask::DigestMetadata
                     | FileTask::ReadPositions(_)
                     | FileTask::Flush(_)
+                    | FileTask::FindDamagedIndexes
                     | FileTask::ListFiles(..)
                     | FileTask::Cut(..),
                 ),
