@@ -170,6 +170,7 @@ impl Engineer<'_> {
     fn run(&mut self, command: &Command, consents: &[String], depth: usize) -> Audit {
         let run = self.site.run(command, consents)?;
         if run.refusals.is_empty() {
+            self.wipe_rejected_destination();
             return Ok(());
         }
         if depth == DEPTH_MAX {
@@ -190,6 +191,17 @@ impl Engineer<'_> {
             self.revert(command, &run.refusals);
             Ok(())
         }
+    }
+
+    /// A move never overwrites files, so the user empties the directory that its error names.
+    fn wipe_rejected_destination(&mut self) {
+        let last = self.site.log.last().filter(|line| line.contains("new directory is not empty"));
+        let Some((_, destination)) = last.and_then(|line| line.split_once(" to ")) else { return };
+
+        let words = Vec::from_iter(destination.split(' ').map(str::to_owned));
+        let [path, _, node, ..] = &words[..] else { return };
+        self.site.sandbox.modify_cluster(|world| world.clear_directory(node, path));
+        self.site.log.push(format!("{path} on {node} is wiped"));
     }
 
     /// Reverts the smallest edit that causes the first refusal.
@@ -264,6 +276,20 @@ impl Engineer<'_> {
                     .rfind(|pools| !pools[pool].is_null())
                     .ok_or("no such pool was declared")?;
                 document["cluster"][cluster]["pool"][pool] = pools[pool].clone();
+                // The advice has this step for a seed pool whose successor holds data too.
+                let world = self.site.sandbox.snapshot();
+                let has_data = |name: &String| {
+                    let claim = format!("data-{cluster}-{name}-0");
+                    world.keys_of(Kind::PersistentVolumeClaim).iter().any(|key| key.name == claim)
+                };
+                let declared = names(&document["cluster"][cluster]["pool"]);
+                if stacks::parse(document).is_err()
+                    && matches!(change, StackChange::RestoreBesideSeedPool(_))
+                    && pools[pool]["role"] == "mixed"
+                    && declared.iter().any(|name| pools[name].is_null() && has_data(name))
+                {
+                    document["cluster"][cluster]["pool"][pool]["role"] = json!("storage");
+                }
                 // A pool that was renamed cannot exist under both names.
                 if stacks::parse(document).is_err() {
                     document["cluster"][cluster]["pool"] = pools.clone();
