@@ -100,12 +100,6 @@ fn guard_for(
     method: MoveMethod,
 ) -> Option<DestinationGuard> {
     match method {
-        // The user has decided to give the volume to the lost member.
-        MoveMethod::OfferSameDisk { .. }
-            if one.is_contested && !input.declared_lost().is_empty() =>
-        {
-            None
-        }
         // The replacement's PVC has the same name as the member's.
         MoveMethod::OfferSameDisk { .. } if may_prepare_replacement(input, selection, one) => {
             Some(DestinationGuard::Hold)
