@@ -142,8 +142,9 @@ fn host_path_histories_have_no_false_statement() {
 #[ignore = ".ci/run fast"]
 fn members_follow_their_machines() {
     let small = [210, 270, 5009, 5333, 5476, 7332, 7462, 9369, 9397];
-    let small =
-        small.into_iter().chain([52_000_351, 52_000_453, 52_000_502, 54_000_148, 54_000_383]);
+    let small = small.into_iter().chain([
+        52_000_351, 52_000_453, 52_000_502, 54_000_148, 54_000_383, 54_000_513, 54_000_713,
+    ]);
     let large = [561, 566, 689, 704, 719, 772, 790, 907, 912, 1098, 1129, 1130, 1318, 1492, 1495];
     let found = small.chain(large.map(|offset| 1_984_348_000 + offset));
     audit(generated((0..20).chain(found)), Mix::MACHINES);

@@ -43,7 +43,7 @@ pub(super) fn with_local_tiers(dice: &mut Dice, mut document: Value) -> Value {
 }
 
 /// A new node for all volumes of an old one.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct MachineChange {
     old: String,
     new: String,
@@ -92,8 +92,23 @@ impl MachineChange {
             let disk = |claim| MovedDisk { claim, old: self.old.clone(), new: self.new.clone() };
             site.moved_disks.extend(claims.into_iter().map(disk));
             site.has_failed = true;
+        } else {
+            site.replaced_machines.push(self.clone());
         }
         site.pass(120);
+    }
+
+    /// Returns the stack with the old node in one tier, for each tier.
+    pub(super) fn reverts(&self, document: &Value) -> Vec<Value> {
+        let mut reverted = document.clone();
+        Self { old: self.new.clone(), new: self.old.clone(), is_rename: false }.edit(&mut reverted);
+
+        let with_tier = |tier: &String| {
+            let mut candidate = document.clone();
+            candidate["storage"][tier] = reverted["storage"][tier].clone();
+            candidate
+        };
+        names(&document["storage"]).iter().map(with_tier).collect()
     }
 
     pub(super) fn edit(&self, document: &mut Value) {

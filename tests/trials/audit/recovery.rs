@@ -206,8 +206,16 @@ impl Engineer<'_> {
 
     /// Reverts the smallest edit that causes the first refusal.
     fn revert(&mut self, command: &Command, refusals: &[Refusal]) {
-        for earlier in self.versions.iter().rev() {
-            for candidate in reverts(&self.site.document, earlier) {
+        let document = &self.site.document;
+        let mut groups = Vec::new();
+        if refusals[0].reason.ends_with("cannot move while its database does not respond") {
+            groups
+                .extend(self.site.replaced_machines.iter().map(|change| change.reverts(document)));
+        }
+        groups.extend(self.versions.iter().rev().map(|earlier| reverts(document, earlier)));
+
+        for candidates in groups {
+            for candidate in candidates {
                 if self.site.refusals(command, &candidate).is_some_and(|left| {
                     !left.iter().any(|other| {
                         other.rule == refusals[0].rule && other.address == refusals[0].address

@@ -80,6 +80,8 @@ pub(super) struct Site {
     pub(super) data_nodes: DataNodes,
     local_data: LocalData,
     pub(super) moved_disks: Vec<MovedDisk>,
+    /// The machines that the stack has replaced, and that still exist.
+    pub(super) replaced_machines: Vec<super::machines::MachineChange>,
     pub(super) log: Vec<String>,
 }
 
@@ -94,6 +96,7 @@ impl Site {
             data_nodes: DataNodes::default(),
             local_data: LocalData::default(),
             moved_disks: Vec::new(),
+            replaced_machines: Vec::new(),
         }
     }
 
@@ -104,6 +107,7 @@ impl Site {
             log: Vec::new(),
             deleted_claims: self.deleted_claims.clone(),
             has_failed: self.has_failed,
+            replaced_machines: self.replaced_machines.clone(),
             data_nodes: self.data_nodes.clone(),
             local_data: self.local_data.clone(),
             moved_disks: self.moved_disks.clone(),
