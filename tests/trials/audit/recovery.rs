@@ -161,6 +161,9 @@ impl Engineer<'_> {
                 Fix::AddNode(zone) => {
                     self.site.sandbox.modify_cluster(|world| add_node(world, zone))
                 }
+                Fix::RestartProcesses(pods) => self.site.sandbox.modify_cluster(|world| {
+                    pods.iter().for_each(|pod| world.restart_process(pod));
+                }),
                 Fix::Wait | Fix::RestoreVolumes => {}
             }
         }

@@ -9,6 +9,7 @@ use super::invocation::{kubectl, quoted};
 use super::{Connection, Refusal};
 use crate::k8s::object::{Kind, LABEL_FORCE_REMOVED, LABEL_STACK, ObjectKey};
 use crate::stack::addresses::ResourceAddress;
+use crate::wording::summarize_names;
 
 const UNBIND: &str = r#"'{"spec":{"claimRef":{"uid":null,"resourceVersion":null}}}'"#;
 
@@ -28,6 +29,8 @@ pub enum Fix {
     Wait,
     /// Brings back lost volumes with the storage system's own means.
     RestoreVolumes,
+    /// Restarts the database's process in each of these pods, and keeps the pods.
+    RestartProcesses(Vec<ObjectKey>),
     /// Adds a Kubernetes node to this zone.
     AddNode(String),
 }
@@ -143,6 +146,14 @@ impl Fix {
             Self::Wait => Subcommand::Status.to_string(),
             Self::AddNode(zone) => format!("add a Kubernetes node in {zone}"),
             Self::RestoreVolumes => "restore the lost volumes".to_owned(),
+            Self::RestartProcesses(pods) => {
+                let names = Vec::from_iter(pods.iter().map(|pod| pod.name.as_str()));
+                format!(
+                    "restart the database's process inside {}, one pod at a time, without \
+                     deleting a pod",
+                    summarize_names(&names)
+                )
+            }
         }
     }
 }

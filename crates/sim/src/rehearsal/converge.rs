@@ -110,6 +110,12 @@ async fn follow_fixes(
             }
             UserAction::Relabel(claim) => scene.relabel(&claim),
             UserAction::RestoreVolumes => scene.restore_volumes(trial.stack).await,
+            UserAction::RestartProcesses(pods) => {
+                for pod in &pods {
+                    scene.sandbox.modify_cluster(|world| world.restart_process(pod));
+                    scene.advance(DELIVERY_PAUSE);
+                }
+            }
             UserAction::ApplyFirst(first) => {
                 // The consent for a pod would make this apply a replacement.
                 let mut kept = consents.clone();

@@ -52,6 +52,8 @@ pub(super) enum UserAction {
     Relabel(ObjectKey),
     /// Restores the volumes of a database from a backup.
     RestoreVolumes,
+    /// Restarts the process in each of these pods.
+    RestartProcesses(Vec<ObjectKey>),
     /// The fix needs the declaration of a removed pool, which only the user has.
     NeedsPreviousStack,
 }
@@ -112,6 +114,7 @@ impl UserAction {
                 address.parse().ok().map(Self::Delete)
             }
             ([Fix::RestoreVolumes], _) => Some(Self::RestoreVolumes),
+            ([Fix::RestartProcesses(pods)], _) => Some(Self::RestartProcesses(pods.clone())),
             (_, Rule::Conflict) => Some(Self::Consent(vec![address.clone()])),
             (_, Rule::Placement | Rule::Stopped | Rule::Backup) if !consents.is_empty() => {
                 Some(Self::Consent(consents.clone()))

@@ -14,7 +14,7 @@ use super::databases;
 use super::databases::SimMember;
 use super::fault_state::{DatabaseFault, FaultTarget, InjectedFaults};
 use super::values::has_ready_condition;
-use super::values::{items_mut, node_name};
+use super::values::{items_mut, node_name, uid};
 
 impl SimCluster {
     pub(super) fn end_time_ms(&self, duration: Duration) -> u64 {
@@ -26,6 +26,12 @@ impl SimCluster {
         let until = self.end_time_ms(duration);
         self.faults.crashing.insert(pod.clone(), until);
         self.kill_pod(pod);
+    }
+
+    /// Stops a pod's process gracefully, so that its container restarts.
+    pub fn restart_process(&mut self, pod: &ObjectKey) {
+        let Some(live) = self.get_shared(pod) else { return };
+        nodes::restart_in_place(self, pod, uid(&live.value)).expect("the pod has this UID");
     }
 
     /// Kills a pod's containers as the kernel does when they exceed their memory limit. They fail to

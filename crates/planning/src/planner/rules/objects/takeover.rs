@@ -2,6 +2,7 @@
 //! its previous owner must be disarmed.
 
 mod layout;
+mod outage;
 
 use std::collections::BTreeSet;
 
@@ -10,7 +11,7 @@ pub use layout::dry_run_key;
 use tsinfra_model::k8s::object::{Kind, ObjectKey, claim_templates};
 use tsinfra_model::observed::foreign::owners::PreviousOwner;
 use tsinfra_model::observed::foreign::{has_image_word, owners};
-use tsinfra_model::observed::{DatabaseView, LiveObject, foreign};
+use tsinfra_model::observed::{LiveObject, foreign};
 use tsinfra_model::plan::fix::KubectlCall;
 use tsinfra_model::plan::rule::Rule;
 use tsinfra_model::stack::{Cluster, Pool};
@@ -116,22 +117,8 @@ fn check_owners(input: &PlanInput<'_>, cluster: &Cluster) -> Findings {
 fn check_database(input: &PlanInput<'_>, cluster: &Cluster) -> Findings {
     let mut found = Findings::default();
     let address = input.stack.cluster_address(&cluster.name);
-    let topology = match input.observed.databases.get(&cluster.name) {
-        Some(DatabaseView::Available(topology)) => topology,
-        other => {
-            let why = if let Some(DatabaseView::Unreachable { why }) = other {
-                why.to_string()
-            } else {
-                "no pod is ready".to_owned()
-            };
-            found.block(
-                address,
-                Rule::Import,
-                format!("the database does not respond: {why}"),
-                "restore access to the database, and check `credentials`",
-            );
-            return found;
-        }
+    let Some(topology) = input.observed.topology(&cluster.name) else {
+        return outage::refuse(input, cluster);
     };
     if let Some(id) = cluster.inherited.cluster_id.as_ref().filter(|id| **id != topology.cluster_id)
     {
