@@ -178,6 +178,12 @@ pub trait Backups: Sync {
         Vec::new()
     }
 
+    /// True if an import also brings the series that clients created after the backup had read its
+    /// definitions.
+    fn loads_new_series(&self, _database: &DatabaseDefinition) -> bool {
+        false
+    }
+
     /// The statements that delete the rows in `range`.
     fn delete_rows(&self, database: &DatabaseDefinition, range: TimeRange) -> Vec<Statement>;
 

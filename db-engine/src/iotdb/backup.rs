@@ -143,7 +143,15 @@ impl Backups for Iotdb {
         wanted: &DatabaseDefinition,
         found: &DatabaseDefinition,
     ) -> Vec<Statement> {
-        if is_tree_model(&found.name) { Vec::new() } else { dropped::drop_again(wanted, found) }
+        if is_tree_model(&found.name) {
+            dropped::delete_series_again(wanted, found)
+        } else {
+            dropped::drop_again(wanted, found)
+        }
+    }
+
+    fn loads_new_series(&self, database: &DatabaseDefinition) -> bool {
+        is_tree_model(&database.name)
     }
 
     fn delete_rows(&self, database: &DatabaseDefinition, range: TimeRange) -> Vec<Statement> {

@@ -59,6 +59,32 @@ pub(super) fn create_devices(
     })
 }
 
+/// Deletes the tree-model series that `wanted` does not have. `LOAD` creates a deleted series again
+/// if its aligned device has other rows in the same file.
+pub(super) fn delete_series_again(
+    wanted: &DatabaseDefinition,
+    found: &DatabaseDefinition,
+) -> Vec<Statement> {
+    let columns = wanted.tables.iter().flat_map(|table| &table.columns);
+    let wanted =
+        BTreeSet::from_iter(columns.map(|column| format!("{}.{}", found.name, column.name)));
+
+    let mut statements = Vec::new();
+    // The series of a template have no definition, and cannot be deleted alone.
+    for definition in &found.definitions {
+        let series = definition.key.strip_prefix("series ").and_then(|rest| rest.rsplit_once(' '));
+        let Some((path, _)) = series else { continue };
+
+        // IoTDB reads such a path as a pattern, which could match other series.
+        let is_pattern = path.contains(|character| "*?+[](){}|\\^$".contains(character))
+            || sql::split_path(path).1.contains('.');
+        if !wanted.contains(path) && !is_pattern {
+            statements.push(Statement::long_running(format!("DELETE TIMESERIES {path}")));
+        }
+    }
+    statements
+}
+
 /// Drops the tables and field columns that `wanted` does not have.
 pub(super) fn drop_again(
     wanted: &DatabaseDefinition,

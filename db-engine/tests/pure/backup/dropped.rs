@@ -6,8 +6,8 @@ use std::path::Path;
 use std::process::Command;
 
 use db_engine::backup::{
-    Backups, ColumnShape, DatabaseDefinition, ExportUnit, FileExport, Instruction, TableShape,
-    TimeRange, ValueKind,
+    Backups, ColumnShape, DatabaseDefinition, Definition, ExportUnit, FileExport, Instruction,
+    RestoreStage, TableShape, TimeRange, ValueKind,
 };
 use db_engine::iotdb::Iotdb;
 use proptest::prelude::*;
@@ -196,4 +196,27 @@ fn a_file_is_found_by_its_table_or_device_and_its_time_range() {
     assert_eq!([find("kept.v", 1, 2), find("dropped.v", -9, 9)], ["7-1-0-0.tsfile\n"; 2]);
     assert_eq!([find("kept.v", 2, 9), find("kept.v", -9, 1), find("kept2.v", 1, 2)], [""; 3]);
     fs::remove_dir_all(root).unwrap();
+}
+
+#[test]
+fn only_undefined_series_with_plain_names_are_deleted_again() {
+    let database = |names: &[&str]| {
+        let column =
+            |name: &&str| ColumnShape { name: (*name).to_owned(), kind: ValueKind::Number };
+        let definition = |name: &&str| {
+            Definition::new(format!("series root.a.{name} INT32"), RestoreStage::BeforeRows, "")
+        };
+        let columns = names.iter().map(column).collect();
+        DatabaseDefinition {
+            name: "root.a".to_owned(),
+            tables: vec![TableShape { name: String::new(), time_column: None, columns }],
+            definitions: names.iter().map(definition).collect(),
+            ..Default::default()
+        }
+    };
+
+    let found = database(&["d.kept", "d.`old one`", "d.`k*`", "d.`kep.`"]);
+    let statements = Iotdb.drop_extras(&database(&["d.kept"]), &found);
+    let texts = Vec::from_iter(statements.iter().map(|statement| &statement.text));
+    assert_eq!(texts, ["DELETE TIMESERIES root.a.d.`old one`"]);
 }

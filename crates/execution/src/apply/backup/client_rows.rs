@@ -1,5 +1,7 @@
 //! Finds what clients have written to a database while `tsinfra restore` was filling it.
 
+use std::collections::BTreeSet;
+
 use db_engine::backup::{DatabaseDefinition, TableShape, TimeRange};
 
 use super::databases;
@@ -49,12 +51,10 @@ pub(super) async fn keep_tables(
     let empty = DatabaseDefinition { tables: Vec::new(), definitions: Vec::new(), ..live.clone() };
     for table in &live.tables {
         let defined = wanted.tables.iter().find(|other| other.name == table.name);
+        let defined = defined.into_iter().flat_map(|table| &table.columns);
+        let defined = BTreeSet::from_iter(defined.map(|column| &column.name));
         let mut columns = table.columns.clone();
-        columns.retain(|column| {
-            !defined.is_some_and(|defined| {
-                defined.columns.iter().any(|other| other.name == column.name)
-            })
-        });
+        columns.retain(|column| !defined.contains(&column.name));
         let extras = DatabaseDefinition {
             tables: vec![TableShape { columns, ..table.clone() }],
             ..empty.clone()

@@ -103,6 +103,10 @@ pub(super) async fn run(
             // Clients can reach a database that `tsinfra restore` fills.
             if restore.part.is_some() {
                 restore.client_tables = client_rows::keep_tables(run, &mut wanted, found).await?;
+                // A tree-model database has one table, without a name.
+                restore.client_tables.retain(|table| !table.is_empty());
+            } else if run.engine()?.loads_new_series(found) {
+                client_rows::keep_tables(run, &mut wanted, found).await?;
             }
             let operation = DataOperation::DropExtras { wanted: &wanted, found };
             databases::operate(run, "dropping deleted tables and columns", &member, operation)
