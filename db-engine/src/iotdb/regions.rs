@@ -212,19 +212,21 @@ fn move_role(member: &TopologyMember) -> MoveRole {
     }
 }
 
-/// The size units that `SHOW REGIONS` prints. Each unit is 1,024 times the previous one.
+/// The size units that `SHOW REGIONS` prints. Each unit is 1,000 times the previous one.
 pub(super) const UNITS: [&str; 6] = ["B", "KB", "MB", "GB", "TB", "PB"];
 
-/// Parses a size such as `43.03 KB` (units of 1,024) into bytes. Returns `None` for `Unknown` or an
-/// empty string.
+/// Parses a size such as `43.03 KB` into bytes. Returns `None` for `Unknown` or an empty string.
+///
+/// IoTDB's `FileUtils.humanReadableByteCountSI` writes the size in the JVM's locale, which may have
+/// a decimal comma.
 pub fn size(text: &str) -> Option<u64> {
     let (number, unit) = text.trim().split_once(' ')?;
     let power = UNITS.iter().position(|known| *known == unit)?;
-    let (integer, fraction) = number.split_once('.').unwrap_or((number, "0"));
+    let (integer, fraction) = number.split_once(['.', ',']).unwrap_or((number, "0"));
     let integer: u64 = integer.parse().ok()?;
     let digits = u32::try_from(fraction.len()).ok().filter(|digits| *digits <= 9)?;
     let (fraction, scale) = (fraction.parse::<u64>().ok()?, 10_u64.pow(digits));
-    let unit = 1_u64 << (10 * power);
+    let unit = 1000_u64.pow(u32::try_from(power).ok()?);
     let fraction = u128::from(fraction) * u128::from(unit) / u128::from(scale);
     integer.checked_mul(unit)?.checked_add(u64::try_from(fraction).ok()?)
 }

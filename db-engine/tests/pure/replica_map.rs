@@ -68,7 +68,7 @@ fn reads_sizes_leaders_and_partitions() {
     );
     let holders: Vec<u32> = replica_map.layout.holders(1).to_vec();
     assert_eq!(replica_map.layout.leader(1), Some(holders[0]));
-    assert_eq!(replica_map.layout.bytes_per_member().iter().sum::<u64>(), (11 << 30) / 4);
+    assert_eq!(replica_map.layout.bytes_per_member().iter().sum::<u64>(), 2_750_000_000);
     assert!(replica_map.layout.members().iter().all(|it| it.move_role == MoveRole::Balanced));
 }
 
@@ -107,9 +107,9 @@ fn replica_on_unknown_member_is_an_error() {
 
 #[test]
 fn parses_iotdb_sizes() {
-    let kib = 1_u64 << 10;
-    assert_eq!(size("43.50 KB"), Some(43 * kib + 512));
-    assert_eq!(size("280 GB"), Some(280 * kib * kib * kib));
+    // IoTDB 2.0.12 writes 44,063 bytes in these ways, in an English and in a German locale.
+    assert_eq!(["44.06 KB", "44,06 KB"].map(size), [Some(44_060); 2]);
+    assert_eq!(size("280 GB"), Some(280_000_000_000));
     assert_eq!(size("0 B"), Some(0));
     assert_eq!(["Unknown", "", "7", "1.x KB", "99999999999 PB"].map(size), [None; 5]);
 }

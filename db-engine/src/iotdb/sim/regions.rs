@@ -430,8 +430,11 @@ pub(super) fn rows(
     rows
 }
 
-/// Formats a size as IoTDB does, in binary units with two decimals. The size is `Unknown` before
-/// the first flush, and empty for a schema region.
+/// Formats a size in decimal units, as IoTDB does. The size is `Unknown` before the first flush,
+/// and empty for a schema region.
+///
+/// IoTDB rounds to two decimals. This size has nine, so that a sandbox shows the amount that its
+/// user has loaded.
 fn size(region: &Region) -> String {
     if region.is_schema {
         return String::new();
@@ -439,8 +442,9 @@ fn size(region: &Region) -> String {
     if region.bytes == 0 {
         return "Unknown".to_owned();
     }
-    let power = (region.bytes.ilog2() / 10).min(5);
-    let unit = 1_u64 << (10 * power);
-    let hundredths = u128::from(region.bytes % unit) * 100 / u128::from(unit);
-    format!("{}.{hundredths:02} {}", region.bytes / unit, UNITS[power as usize])
+    let power = (region.bytes.ilog10() / 3).min(5);
+    let unit = 1000_u128.pow(power);
+    let bytes = u128::from(region.bytes);
+    let decimals = bytes % unit * 1_000_000_000 / unit;
+    format!("{}.{decimals:09} {}", bytes / unit, UNITS[power as usize])
 }
