@@ -379,7 +379,7 @@ impl EventPrinter<'_> {
                 screen.note(&format!("More changes remain. Run `{}` to continue.", plan.command()));
             }
             ReconcileEvent::FollowUp if !json && self.terminal.detail < PlanDetail::Outline => {
-                screen.print(render::outcome::FOLLOW_UP_MESSAGE)
+                screen.print(render::outcome::follow_up(stages.expects_stage))
             }
             ReconcileEvent::Converged(_) | ReconcileEvent::FollowUp => {}
         }

@@ -21,9 +21,6 @@ use super::text::{count, escape_untrusted, paragraph, wrap};
 /// The most steps outside an allow-list that are listed. The plan above shows them all.
 const STEPS_SHOWN: usize = 20;
 
-pub const FOLLOW_UP_MESSAGE: &str =
-    "\nMore changes remain. tsinfra has planned the next stage.\n\n";
-
 /// The progress of a command when one of its plans does not start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum CommandProgress {
@@ -87,6 +84,16 @@ pub fn complete(plan: &Plan, paint: Paint) -> String {
         text.push_str(&paragraph(&line, "Note: ", "      "));
     }
     text
+}
+
+/// Introduces a follow-up plan. After a plan that announced none, the output has already called the
+/// apply complete.
+pub fn follow_up(was_announced: bool) -> &'static str {
+    if was_announced {
+        "\nMore changes remain. tsinfra has planned the next stage.\n\n"
+    } else {
+        "\ntsinfra has checked the result, and found more changes.\n\n"
+    }
 }
 
 /// Formats the end of a change whose last applied plan had announced another stage.

@@ -216,7 +216,7 @@ impl PodFixture {
 
     fn finish_scale_in(&self) {
         let drained = self.apply("4 -> 3 DataNodes");
-        assert!(!drained.text.contains("More changes remain"), "{}", drained.text);
+        assert!(!drained.text.to_lowercase().contains("more changes"), "{}", drained.text);
         self.assert_all_rows();
     }
 
