@@ -1,5 +1,5 @@
 //! Runs generated histories on a real database, with a backup after each round. A plain dump of
-//! the source must then equal a dump of the restored cluster.
+//! the source must then equal a dump of the restored cluster, which must go on working.
 
 mod dialect;
 mod names;
@@ -24,6 +24,8 @@ const DATABASE_NAME_BYTES_MAX: usize = 58;
 const CHECKPOINT_WAIT: Duration = Duration::from_secs(70);
 
 const LARGE_HISTORIES_MAX: usize = 15;
+const DEVICES: usize = 2_000;
+const NEW_TABLES_PER_DATABASE: usize = 5;
 const CHANGES_PER_ROUND: usize = 4;
 const STATEMENTS_PER_SESSION: usize = 20;
 
@@ -31,6 +33,9 @@ const STATEMENTS_PER_SESSION: usize = 20;
 struct Script {
     rounds: [Vec<Statement>; 3],
     queries: Vec<Statement>,
+    /// The new tables and rows of the restored copy.
+    sequel: Vec<Statement>,
+    sequel_queries: Vec<Statement>,
 }
 
 /// Each history has its own table. IoTDB and TDengine get only a few databases, because every
@@ -38,7 +43,8 @@ struct Script {
 fn generate(engine: EngineKind, seed: u64, histories: usize) -> Script {
     let dice = &mut Dice::new(seed);
     let [mut first, mut second, mut corrections] = [const { Vec::new() }; 3];
-    let mut queries = Vec::new();
+    let [mut queries, mut sequel, mut sequel_queries] = [const { Vec::new() }; 3];
+    let mut has_many_devices = false;
     let mut dialects = Dialect::of_databases(engine).to_vec();
     let has_stamps = matches!(engine, EngineKind::Kaiwudb(_));
     if has_stamps {
@@ -65,6 +71,12 @@ fn generate(engine: EngineKind, seed: u64, histories: usize) -> Script {
                 second.extend(table.start());
             }
             second.extend((0..CHANGES_PER_ROUND).flat_map(|_| table.change()));
+            if dice.one_in(4) {
+                second.push(table.write_stray_rows());
+            }
+            if table.has_devices() && !std::mem::replace(&mut has_many_devices, true) {
+                second.extend(table.add_devices(DEVICES));
+            }
             // The last backup must skip at least this table.
             if has_stamps && number == 0 {
                 queries.extend(table.dump());
@@ -78,8 +90,17 @@ fn generate(engine: EngineKind, seed: u64, histories: usize) -> Script {
             }
             queries.extend(table.dump());
         }
+
+        // A name ends with its number, so these tables are new.
+        for count in 0..NEW_TABLES_PER_DATABASE {
+            let number = histories + index * NEW_TABLES_PER_DATABASE + count;
+            let mut table = Table::new(dice.below(1 << 31) as u64, number, dialect, &database);
+            sequel.extend(table.start());
+            sequel_queries.extend(table.dump());
+        }
+        sequel.extend(dialect.flush(&database));
     }
-    Script { rounds: [first, second, corrections], queries }
+    Script { rounds: [first, second, corrections], queries, sequel, sequel_queries }
 }
 
 /// Creates the source, and replaces `deployment` with its restored copy.
@@ -96,7 +117,10 @@ pub(crate) async fn run(deployment: &mut Deployment<'_>) -> Result<(), Error> {
         Vec::from_iter(texts).join("-- backup\n"),
     )?;
     let has_stamps = matches!(deployment.engine.kind, EngineKind::Kaiwudb(_));
-    deployment.reshape(|shape| shape.trusts_files = has_stamps)?;
+    deployment.reshape(|shape| {
+        shape.trusts_files = has_stamps;
+        shape.avoids_defaults = true;
+    })?;
     deployment.tsinfra("apply --auto-approve").await?;
     let client = deployment.client().ok_or("the sandbox serves no clients")?;
     let pod = client.any_pod().await?;
@@ -133,6 +157,29 @@ pub(crate) async fn run(deployment: &mut Deployment<'_>) -> Result<(), Error> {
     if rejected > 0 {
         return Err(format!("the database rejected {rejected} statements of the histories").into());
     }
+    check_sequel(deployment, &script).await
+}
+
+/// Writes to the restored copy, and compares its old and new rows across a restart.
+async fn check_sequel(deployment: &Deployment<'_>, script: &Script) -> Result<(), Error> {
+    let client = deployment.client().ok_or("the sandbox serves no clients")?;
+    let pod = client.any_pod().await?;
+    for session in script.sequel.chunks(STATEMENTS_PER_SESSION) {
+        client.run_once(&pod, session).await?;
+    }
+    deployment.wait_for_replication().await?;
+
+    let new = dump::read(&client, &script.sequel_queries).await?;
+    if let Some((query, _)) = new.iter().find(|(_, rows)| rows.is_empty()) {
+        return Err(format!("`{query}` returns nothing in the restored copy").into());
+    }
+    let queries = [&script.queries[..], &script.sequel_queries].concat();
+    let before = dump::read(&client, &queries).await?;
+
+    deployment.tsinfra("stop --auto-approve").await?;
+    deployment.tsinfra("start --auto-approve").await?;
+    dump::compare(&before, &dump::read(&client, &queries).await?)?;
+    println!("the copy has kept its old and new rows across a restart");
     Ok(())
 }
 
@@ -144,7 +191,7 @@ fn histories_depend_only_on_the_seed_and_have_every_kind_of_change() {
         assert_ne!(script, generate(engine, 2, 100));
         let alter = if engine == EngineKind::Tdengine { "MODIFY COLUMN" } else { "SET DATA TYPE" };
         let changes = ["DELETE FROM", "DROP TABLE", "DROP DATABASE", "ADD COLUMN", "DROP COLUMN"];
-        for words in changes.into_iter().chain([alter, "🏭"]) {
+        for words in changes.into_iter().chain([alter, "🏭", "device1999"]) {
             let mut statements = script.rounds[1].iter();
             assert!(statements.any(|statement| statement.text.contains(words)), "{words}");
         }

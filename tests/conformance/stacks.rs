@@ -27,6 +27,16 @@ network_policy = { clients = [{ labels = {} }] }
 metrics = { discovery = "annotations" }
 "#;
 
+/// Its offset is not a whole number of hours.
+const TIME_ZONE: &str = "Asia/Kathmandu";
+
+/// A locale with a decimal comma.
+const IOTDB_LOCALE: &str = r#"
+[[patch.spec.containers]]
+name = "datanode"
+env = [{ name = "JAVA_TOOL_OPTIONS", value = "-Duser.language=de -Duser.country=DE" }]
+"#;
+
 /// The test starts the unattended run itself, so the CronJob's image is never needed.
 const UNATTENDED: &str = r#"
 unattended = { image = "tsinfra.invalid/tsinfra:unused", every = "24h", allow = ["restore-objects", "place-databases"] }
@@ -83,6 +93,8 @@ pub(crate) struct Shape {
     pub(crate) has_simulated_data: bool,
     /// True if KaiwuDB's backups skip every window whose files are unchanged.
     pub(crate) trusts_files: bool,
+    /// True if the cluster's time zone, locale and precision differ from the defaults.
+    pub(crate) avoids_defaults: bool,
     /// An earlier release than the one under test.
     pub(crate) version: Option<String>,
     /// The stack whose backup this one restores.
@@ -227,6 +239,19 @@ fn override_cluster(cluster: &mut Table, engine: &EngineOptions, shape: &Shape) 
     }));
     if shape.has_simulated_data && engine.kind == EngineKind::Tdengine {
         child(cluster, "database").extend(parse("load0 = { replica = 3 }"));
+    }
+    if shape.avoids_defaults {
+        cluster.insert("timezone".into(), TIME_ZONE.into());
+        if engine.kind == EngineKind::Iotdb {
+            child(cluster, "pod").extend(parse(IOTDB_LOCALE));
+        }
+        // TDengine sets the precision for each database. KaiwuDB has no setting for the locale.
+        let settings = parse(&match engine.kind {
+            EngineKind::Iotdb => "timestamp_precision = 'us'".to_owned(),
+            EngineKind::Tdengine => "locale = 'C.UTF-8'".to_owned(),
+            EngineKind::Kaiwudb(_) => format!("'cluster.connection.timezone' = '{TIME_ZONE}'"),
+        });
+        child(child(cluster, engine.kind.as_str()), "settings").extend(settings);
     }
     if let Some(version) = shape.version.as_ref().or(engine.version.as_ref()) {
         cluster.insert("version".into(), version.as_str().into());

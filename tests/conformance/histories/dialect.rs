@@ -106,9 +106,11 @@ impl Dialect {
     fn time(self, ms: i64) -> String {
         match self {
             KwdbTimeSeries => {
-                format!("'{}'", jiff::Timestamp::from_millisecond(ms).expect("a time in 2026"))
+                format!("'{}'", jiff::Timestamp::from_millisecond(ms).expect("a valid time"))
             }
-            _ => ms.to_string(),
+            // These databases have a precision of microseconds.
+            IotdbTree | IotdbTable | Tdengine => (ms * 1000).to_string(),
+            KwdbRelational => ms.to_string(),
         }
     }
 
@@ -127,7 +129,9 @@ impl Dialect {
     pub(super) fn create_database(self, name: &str) -> Statement {
         let name = self.database(name);
         self.change(match self {
-            Tdengine => format!("CREATE DATABASE {name} VGROUPS 1 BUFFER 16"),
+            Tdengine => {
+                format!("CREATE DATABASE {name} VGROUPS 1 BUFFER 16 KEEP 36500 PRECISION 'us'")
+            }
             KwdbTimeSeries => format!("CREATE TS DATABASE {name}"),
             _ => format!("CREATE DATABASE {name}"),
         })
@@ -228,6 +232,15 @@ impl Table {
             Tdengine => format!("ALTER TABLE {path} MODIFY COLUMN {name} {kind}"),
             _ => format!("ALTER TABLE {path} ALTER COLUMN {name} SET DATA TYPE {kind}"),
         })
+    }
+
+    /// True if each value of `site` is a device of its own.
+    pub(super) fn has_devices(&self) -> bool {
+        match self.dialect {
+            IotdbTable | KwdbTimeSeries => true,
+            Tdengine => !self.is_plain,
+            IotdbTree | KwdbRelational => false,
+        }
     }
 
     /// Inserts or overwrites rows. A table without tags ignores `site`.

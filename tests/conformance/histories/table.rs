@@ -9,6 +9,8 @@ use crate::dice::Dice;
 /// 2026-01-01.
 const START_MS: i64 = 1_767_225_600_000;
 const DAY_MS: i64 = 86_400_000;
+/// A device without a clock, and one with a wrong clock: 1970-01-01 and 2100-01-01.
+const STRAY_TIMES_MS: [i64; 2] = [5, 4_102_444_800_000];
 const INTERVAL_MS: usize = 1_000;
 const LARGE_TABLE_ROWS: usize = 36_000;
 const ROWS_PER_INSERT: usize = 1_000;
@@ -84,6 +86,18 @@ impl Table {
         let times = (START_MS - DAY_MS..).step_by(INTERVAL_MS).take(LARGE_TABLE_ROWS);
         let rows = Vec::from_iter(times.map(|time| self.random_row(time)));
         rows.chunks(ROWS_PER_INSERT).map(|rows| self.write(&self.sites[1], rows)).collect()
+    }
+
+    pub(super) fn write_stray_rows(&self) -> Statement {
+        self.write(&self.sites[0], &STRAY_TIMES_MS.map(|time| self.regular_row(time, 1)))
+    }
+
+    /// Writes one row for each of these many new devices.
+    pub(super) fn add_devices(&self, count: usize) -> Vec<Statement> {
+        let write = |number: usize| {
+            self.write(&format!("device{number}"), &[self.regular_row(START_MS, number)])
+        };
+        (0..count).map(write).collect()
     }
 
     /// Overwrites the first rows with constants. Such regular changes defeat a linear checksum.
