@@ -5,6 +5,7 @@
 
 use db_engine::cluster::VolumeContent;
 use db_engine::drivers::driver;
+use tsinfra_model::names;
 use tsinfra_model::observed::DatabaseView;
 use tsinfra_model::plan::fix::{Fix, KubectlCall};
 use tsinfra_model::plan::rule::Rule;
@@ -59,10 +60,13 @@ fn start_of_missing_members(input: &PlanInput<'_>, cluster: &Cluster) -> Option<
 /// The fix covers every member, because only the database knows which members can lead.
 fn restart_of_hung_leader(input: &PlanInput<'_>, cluster: &Cluster) -> Option<Fix> {
     let desired = input.desired.clusters.get(&cluster.name)?;
-    let sets = || desired.pools.iter().map(|pool| &pool.stateful_set);
+    let sets = desired.pools.iter().map(|pool| &pool.stateful_set);
     let is_hung = driver(cluster.engine).info().leader_needs_all_names
-        && input.observed.is_leader_hung(&desired.database, sets());
+        && input.observed.is_leader_hung(&desired.database, sets);
 
-    let pods = sets().flat_map(|set| input.observed.pods_of(set)).map(|(pod, _)| pod.clone());
+    let pods = cluster.pools.values().flat_map(|pool| {
+        let set = input.stack.stateful_set(&cluster.name, &pool.name);
+        (0..pool.nodes).map(move |ordinal| names::pod(&set, ordinal))
+    });
     is_hung.then(|| Fix::RestartProcesses(pods.collect()))
 }
