@@ -73,7 +73,9 @@ fn the_days_left_come_true() {
     let folder = folder();
     let dir = folder.path();
     apply(dir, STACK);
-    succeed(dir, "load --databases 1 --groups 6 --size 1216Mi --partitions 5");
+    // The volumes reach 95% after 10 weeks and 6 hours. At exactly 10 weeks, the rounding of one
+    // byte would decide between two numbers of days.
+    succeed(dir, "load --databases 1 --groups 6 --size 1212Mi --partitions 5");
     assert_eq!(
         (exit_code(dir), fullest(dir)["days_left"].as_u64().map(|days| (days + 1) / 7)),
         (Some(0), Some(5))
