@@ -93,9 +93,10 @@ impl SafetyMonitor {
             // Nothing re-creates the stopped pods of a deleted StatefulSet.
             let mut groups = self.full_size.keys().filter(|group| group.cluster == *name);
             let is_whole = groups.all(|group| desired.contains_key(group));
-            all_ready
-                && is_whole
-                && !pods.any(|(key, pod)| self.has_incompatible_version(cluster, key, pod))
+            // An orphaned pod has no template, so its version may still be the old one.
+            let may_be_old =
+                |(key, pod)| is_orphaned(pod) || self.has_incompatible_version(cluster, key, pod);
+            all_ready && is_whole && !pods.any(may_be_old)
         };
         self.full_restarts =
             self.full_restarts.iter().filter(|name| !is_upgraded(name)).cloned().collect();
