@@ -129,7 +129,7 @@ fn placed_histories_have_no_false_statement() {
 #[test]
 #[ignore = ".ci/run fast"]
 fn members_stay_with_their_host_paths() {
-    audit(generated((0..20).chain([910_045, 1_802_597_161])), Mix::HOST_PATHS);
+    audit(generated((0..20).chain([910_045, 283_628_722, 1_802_597_161])), Mix::HOST_PATHS);
 }
 
 #[test]

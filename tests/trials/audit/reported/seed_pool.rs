@@ -48,3 +48,30 @@ fn partial_apply_does_not_start_a_cluster_without_a_retained_pool() {
         assert!(refusals.iter().any(|refusal| refusal.rule == Rule::KeptClaims), "{refusals:?}");
     }
 }
+
+#[test]
+fn destroy_retains_no_data_of_two_control_pools() {
+    let destroy = || Command::Destroy("cluster.east".to_owned());
+    let mut site = Site::loaded(plain("iotdb", &["east"]));
+    let pools = site.document["cluster"]["east"]["pool"].as_object_mut().unwrap();
+    let control = pools.remove("config").unwrap();
+    pools.insert("next".to_owned(), control);
+
+    let (mut refused, mut destroyed) = (0, 0);
+    for events in (1..60).step_by(4) {
+        let mut site = site.copy();
+        site.attempt(Command::Interrupted(events), &[]);
+        site.pass(120);
+
+        if let [refusal] = site.attempt(destroy(), &[]).refusals.as_slice() {
+            assert!(refusal.reason.contains("`next` and `config` is unfinished"), "{refusal:?}");
+            refused += 1;
+            site.succeed(Command::Apply);
+            site.succeed(destroy());
+            site.succeed(Command::Apply);
+        } else {
+            destroyed += 1;
+        }
+    }
+    assert!(refused > 0 && destroyed > 0, "{refused} refused, {destroyed} destroyed");
+}

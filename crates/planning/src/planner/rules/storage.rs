@@ -14,6 +14,7 @@ pub mod kept_data;
 pub mod interrupted_destroy;
 pub mod stranded;
 pub mod retained_deletion;
+pub mod unfinished_migration;
 pub mod shared_mounts;
 pub mod unpinned;
 pub mod reclaim;

@@ -24,7 +24,7 @@ use crate::planner::facts::storage::claims::{self, DeletionEffect, is_held_for_c
 use crate::planner::input::PlanInput;
 use crate::planner::rules::membership::{failed_members, grace_wait};
 use crate::planner::rules::objects::consent;
-use crate::planner::rules::storage::retained_deletion;
+use crate::planner::rules::storage::{retained_deletion, unfinished_migration};
 use crate::planner::steps::teardown::remove::{delete, deletion, keep};
 use crate::planner::steps::teardown::{delete_storage, purge_data};
 use crate::planner::timeouts::{API_TIMEOUT_SECONDS, STOP_TIMEOUT_SECONDS_MIN};
@@ -49,6 +49,7 @@ pub fn destroy_stack(input: &PlanInput<'_>, plan: &mut PlanDraft, selection: &Se
         passwords.push((cluster, stopped));
         if plan.steps.all().len() > before {
             plan.findings.merge(consent::check_protection(input, cluster));
+            plan.findings.merge(unfinished_migration::refuse_destroy(input, cluster));
             // Another file with the same stack name may declare it.
             let recorded = input
                 .observed
@@ -123,6 +124,7 @@ pub fn delete_undeclared(input: &PlanInput<'_>, plan: &mut PlanDraft) {
     for cluster in &clusters {
         plan.findings.merge(consent::check_protection(input, cluster));
         plan.findings.merge(consent::check_deletion(input, cluster));
+        plan.findings.merge(unfinished_migration::refuse_destroy(input, cluster));
 
         let because = "the stack no longer declares its cluster";
         let stopped = delete_cluster(input, plan, cluster, because);
