@@ -82,6 +82,21 @@ fn cluster_moves_into_module_without_restart() {
     assert!(plan(&world, &alone).is_empty());
 }
 
+/// The module's objects would have the names of the existing cluster's objects.
+#[test]
+fn move_into_module_without_moved_block_is_refused() {
+    let module = read(&calling_shipped("tdengine-ha", ""), &[]).unwrap();
+    let (name, mut cluster) = module.clusters.clone().pop_first().unwrap();
+    cluster.name = name.replace('.', "-");
+    let before = Stack { clusters: [(cluster.name.clone(), cluster)].into(), ..module.clone() };
+    let world = sandbox();
+    apply_all(&world, &before);
+
+    let refused = plan(&world, &module);
+    assert!(refused.refusals.iter().any(|refusal| refusal.help.contains("add [[moved]] from")));
+    refused.order().unwrap();
+}
+
 fn with_moves(text: &str, moves: &[(&str, &str)]) -> String {
     let blocks =
         moves.iter().map(|(from, to)| format!("[[moved]]\nfrom = \"{from}\"\nto = \"{to}\"\n"));

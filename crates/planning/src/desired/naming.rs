@@ -340,6 +340,20 @@ fn existing_names(stack: &Stack, observed: &Observed) -> ExistingNames {
             collect_names_from_labels(observed.names(), key, live, &mut existing);
         }
     }
+
+    // Only the state and the StatefulSets record that a cluster is in a module. If both are lost,
+    // the names of its other objects must suffice.
+    if observed.inventory.is_none() {
+        for name in stack.clusters.keys() {
+            let original = ResourceAddress::cluster(&object_name_for(name));
+            let current = existing.get_mut(&original).filter(|current| current.is_empty());
+            if let Some(current) = current
+                && !stack.declares(&original)
+            {
+                current.push(ResourceAddress::cluster(name));
+            }
+        }
+    }
     existing
 }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use tsinfra_model::plan::operation::Operation;
 use tsinfra_model::plan::selection::Selection;
-use tsinfra_model::plan::{Plan, PlanPurpose, Refusal};
+use tsinfra_model::plan::{Plan, Refusal};
 use tsinfra_model::stack::Stack;
 use tsinfra_planning::survey;
 use tsinfra_planning::survey::PlanRequest;
@@ -178,14 +178,14 @@ fn fix_for_refusals(scene: &TrialContext, trial: &Trial<'_>, plan: &Plan) -> Opt
         }
     }
     let faults = trial.faults.kinds();
+    let for_added_member = |refusal| {
+        UserAction::for_dropped_member(refusal)
+            .or_else(|| UserAction::for_stranded_member(refusal, &world, trial.stack))
+    };
     if faults.contains(&Fault::Autoscaled)
-        && let Some(action) = plan.refusals.iter().find_map(UserAction::for_dropped_member)
+        && let Some(action) = plan.refusals.iter().find_map(for_added_member)
     {
         return Some(action);
-    }
-    // Without the state and its StatefulSets, a module's cluster has only the name of its objects.
-    if plan.purpose == PlanPurpose::Destroy && faults.contains(&Fault::RecordDeleted) {
-        return UserAction::for_undeclared_clusters(plan);
     }
     None
 }

@@ -21,8 +21,10 @@ use tsinfra_model::stack::addresses::ResourceAddress;
 use tsinfra_model::stack::{Cluster, LocalVolume, Stack, TierKind};
 use tsinfra_planning::survey::{self, StackSurvey};
 
+use super::monitors::queries::{pods_of, replicas};
 use super::trial_context::TrialContext;
 use crate::sandbox::SimCluster;
+use crate::sandbox::values::node_name;
 
 /// The action that a simulated user takes to resolve a refused plan.
 #[derive(Clone, Debug)]
@@ -168,6 +170,26 @@ impl UserAction {
             .then(|| Self::ResetMember { claim: claim.clone(), pod: pod.clone() })
     }
 
+    /// Returns the action for a scale-in that waits for a member whose node an added member has
+    /// taken. The user first keeps the added members, as the refusal of the conflict has offered.
+    pub(super) fn for_stranded_member(
+        refusal: &Refusal,
+        world: &SimCluster,
+        stack: &Stack,
+    ) -> Option<Self> {
+        let pool: ResourceAddress = refusal.address.parse().ok()?;
+        let ResourceAddress::Pool(cluster, name) = &pool else { return None };
+        let set = stack.stateful_set(cluster, name);
+        let has_pending_pod = pods_of(world, &set).any(|pod| node_name(pod).is_empty());
+        if refusal.rule != Rule::ScaleIn || !has_pending_pod {
+            return None;
+        }
+
+        let nodes = u32::try_from(replicas(world.get(&set)?)).ok()?;
+        with_node_counts(stack, &[StackChange::SetNodes { pool, nodes }.into()])
+            .map(Self::ApplyFirst)
+    }
+
     /// Returns the action for a dnode that was scaled away after it joined, and before it received
     /// any data.
     pub(super) fn for_empty_member(plan: &Plan, world: &SimCluster) -> Option<Self> {
@@ -181,13 +203,6 @@ impl UserAction {
             (is_empty && matches!(database, Simulated::Tdengine(_)))
                 .then(|| Self::Consent(consents.clone()))
         })
-    }
-
-    /// Returns the consents to delete the clusters that the stack file does not declare.
-    pub(super) fn for_undeclared_clusters(plan: &Plan) -> Option<Self> {
-        let refusals = plan.refusals.iter().filter(|refusal| refusal.rule == Rule::Consent);
-        let consents = Vec::from_iter(refusals.flat_map(|refusal| refusal.consents.clone()));
-        (!consents.is_empty()).then_some(Self::Consent(consents))
     }
 
     /// Returns the action that a plan suggests if its apply times out.
