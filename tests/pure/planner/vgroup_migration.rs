@@ -182,7 +182,9 @@ proptest! {
                 prop_assert!(run(&world, &left).is_complete(&left));
                 left = plan(&world, &four);
             }
-            prop_assert!(!is_complete || left.is_empty(), "a successful apply left {left:#?}");
+            // A plan that only waits for the new member must announce the moves as a later stage.
+            let is_staged = moves(&next).is_empty() && next.follow_up.is_some();
+            prop_assert!(!is_complete || is_staged || left.is_empty(), "a successful apply left {left:#?}");
             rest(&world, 60);
             let seen = topology(&world, &four);
             prop_assert!(seen.members.values().all(|it| it.state == MemberState::Running));

@@ -34,6 +34,7 @@ pub fn may_cause_work(input: &PlanInput<'_>, plan: &Plan) -> bool {
         let may_move = keeps_placement(cluster)
             && (recounted.contains(cluster.name)
                 || leaves_balance_open(input, plan, cluster, with_moves.contains(cluster.name))
+                || awaits_empty_member(plan, cluster)
                 || changes_unknown_placement(input, plan, cluster));
         may_move || may_leave_restarts(plan, cluster)
     })
@@ -73,6 +74,22 @@ fn leaves_balance_open(
         .iter()
         .filter(|impact| impact.cluster == name)
         .any(|impact| !impact.departing.is_empty() || impact.joining > 0 && !has_moves)
+}
+
+/// True if the plan waits for a listed member that is still starting, and then needs its share of
+/// the data. An interrupted scale-out can leave such a member.
+fn awaits_empty_member(plan: &Plan, cluster: &ClusterModel<'_>) -> bool {
+    let is_awaited = |member: &MemberModel<'_>| {
+        plan.steps.values().any(|step| {
+            matches!(&step.until, Until::Joined { addresses, .. } if addresses.contains(&member.address))
+        })
+    };
+    let is_empty_and_down = |member: &&MemberModel<'_>| {
+        member.entry.is_some_and(|entry| entry.regions == 0 && !entry.is_reachable())
+    };
+
+    let filled = cluster.pools.iter().filter(|pool| pool.declared.scale_out != ScaleOut::None);
+    filled.flat_map(|pool| &pool.members).filter(is_empty_and_down).any(is_awaited)
 }
 
 /// True if the plan changes a pool while members are down, which hides the placement.
