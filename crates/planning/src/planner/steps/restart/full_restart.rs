@@ -21,6 +21,7 @@ use crate::planner::facts::membership::members;
 use crate::planner::input::PlanInput;
 use crate::planner::steps::teardown::remove::expect_same;
 use crate::planner::steps::waits;
+use crate::planner::timeouts::JOIN_TIMEOUT_SECONDS;
 
 /// A pod with an outdated template.
 pub type OldPod<'a> = (&'a ObjectKey, &'a LiveObject);
@@ -40,6 +41,22 @@ pub fn is_last_resort(cluster: &ClusterModel<'_>, pool: &PoolModel<'_>) -> bool 
     pool.role == Role::Control
         && cluster.topology.is_none()
         && members.all(|member| member.has_crashed())
+}
+
+/// The wait for an idle database measures no lag of a member that has gone down since the planning.
+/// This step waits for that member, and then for its replicas.
+fn await_all_members(plan: &mut PlanDraft, cluster: &ClusterModel<'_>, idle: StepId) -> StepId {
+    let members = cluster.topology.into_iter().flat_map(|topology| topology.members.keys());
+    let until = Until::Joined {
+        cluster: cluster.name.to_owned(),
+        addresses: members.cloned().collect(),
+        leaderless: None,
+    };
+
+    let title = format!("wait for all members of cluster `{}` to run", cluster.address.name());
+    let because = "a member that is down receives no rows";
+    let step = Step::waiting(title, because, [idle].into(), until, JOIN_TIMEOUT_SECONDS);
+    plan.add_idle_wait(cluster.name, &format!("{ALL_POOLS}/running"), step)
 }
 
 /// Restarts `pods` at once.
@@ -65,8 +82,9 @@ pub fn restart_all(
         after = if cluster.engine.info().replication.is_some() {
             // The new release may not accept the rows that the old one has yet to replicate.
             let because = "every replica must have all rows before the members stop";
-            [plan.add_idle_wait(cluster.name, ALL_POOLS, waits::sync_step(cluster, because, after))]
-                .into()
+            let idle = waits::sync_step(cluster, because, after);
+            let idle = plan.add_idle_wait(cluster.name, ALL_POOLS, idle);
+            [await_all_members(plan, cluster, idle)].into()
         } else {
             waits::wait_idle(plan, cluster, ALL_POOLS, 0, after)
         };
