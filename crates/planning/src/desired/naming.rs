@@ -55,6 +55,11 @@ impl Renames {
         moves.map(|(from, to)| ResourceMove { from, to }).collect()
     }
 
+    /// True if a conflict has left this part without a name for its objects.
+    pub fn is_unresolved(&self, address: &ResourceAddress) -> bool {
+        self.conflicts.iter().any(|conflict| conflict.address == *address)
+    }
+
     fn add_conflict(&mut self, address: ResourceAddress, reason: String, help: &str) {
         self.conflicts.push(NameConflict { address, reason, help: help.to_owned() });
     }

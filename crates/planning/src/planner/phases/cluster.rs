@@ -36,6 +36,11 @@ pub(super) fn change_cluster(
     cluster: &ClusterModel<'_>,
     replacement: Option<&MemberReplacement<'_>>,
 ) -> Option<EvacuationForecast> {
+    // No step can address the members of a cluster without object names. The plan is refused.
+    if input.naming.is_unresolved(&cluster.address) {
+        return None;
+    }
+
     let restore = restore::due(input, plan, cluster);
     if restore.is_some() {
         defer_collector(plan, cluster);

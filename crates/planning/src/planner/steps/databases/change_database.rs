@@ -120,11 +120,6 @@ pub fn steps(
     after: BTreeSet<StepId>,
 ) {
     let Some(pool) = cluster.seed_pool() else { return };
-    // The members of such a cluster have no valid addresses, and the plan is refused.
-    if input.naming.conflicts.iter().any(|conflict| conflict.address == cluster.address) {
-        return;
-    }
-
     let seeds = seeds(cluster);
     let Some(topology) = database::expected_topology(input, &plan.changes, cluster, &seeds) else {
         return plan.findings.merge(database::report_unreachable(input, cluster));
