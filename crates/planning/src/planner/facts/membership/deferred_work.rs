@@ -34,8 +34,7 @@ pub fn may_cause_work(input: &PlanInput<'_>, plan: &Plan) -> bool {
         let may_move = keeps_placement(cluster)
             && (recounted.contains(cluster.name)
                 || leaves_balance_open(input, plan, cluster, with_moves.contains(cluster.name))
-                || awaits_empty_member(plan, cluster)
-                || changes_unknown_placement(input, plan, cluster));
+                || places_after_recovery(input, plan, cluster));
         may_move || may_leave_restarts(plan, cluster)
     })
 }
@@ -76,33 +75,31 @@ fn leaves_balance_open(
         .any(|impact| !impact.departing.is_empty() || impact.joining > 0 && !has_moves)
 }
 
-/// True if the plan waits for a listed member that is still starting, and then needs its share of
-/// the data. An interrupted scale-out can leave such a member.
-fn awaits_empty_member(plan: &Plan, cluster: &ClusterModel<'_>) -> bool {
-    let is_awaited = |member: &MemberModel<'_>| {
-        plan.steps.values().any(|step| {
-            matches!(&step.until, Until::Joined { addresses, .. } if addresses.contains(&member.address))
-        })
-    };
-    let is_empty_and_down = |member: &&MemberModel<'_>| {
-        member.entry.is_some_and(|entry| entry.regions == 0 && !entry.is_reachable())
+/// True if members are down, so that only the next plan can place the replicas.
+fn places_after_recovery(input: &PlanInput<'_>, plan: &Plan, cluster: &ClusterModel<'_>) -> bool {
+    let changes_pools = cluster.sets().any(|set| plan.changes.contains_key(set));
+    let Some(topology) = cluster.topology else {
+        return changes_pools && input.observed.has_unread_data(cluster.name);
     };
 
+    // A down member hides the placement from a plan that changes a pool.
+    if changes_pools {
+        return topology.members.values().any(|member| !member.is_reachable());
+    }
+
+    // An interrupted scale-out can leave a listed member that is still starting, and then needs its
+    // share of the data.
     let filled = cluster.pools.iter().filter(|pool| pool.declared.scale_out != ScaleOut::None);
-    filled.flat_map(|pool| &pool.members).filter(is_empty_and_down).any(is_awaited)
+    filled.flat_map(|pool| &pool.members).any(|member| {
+        member.entry.is_some_and(|entry| entry.regions == 0 && !entry.is_reachable())
+            && is_awaited(plan, member)
+    })
 }
 
-/// True if the plan changes a pool while members are down, which hides the placement.
-fn changes_unknown_placement(
-    input: &PlanInput<'_>,
-    plan: &Plan,
-    cluster: &ClusterModel<'_>,
-) -> bool {
-    let is_down = match cluster.topology {
-        Some(topology) => topology.members.values().any(|member| !member.is_reachable()),
-        None => input.observed.has_unread_data(cluster.name),
-    };
-    is_down && cluster.sets().any(|set| plan.changes.contains_key(set))
+fn is_awaited(plan: &Plan, member: &MemberModel<'_>) -> bool {
+    plan.steps.values().any(|step| {
+        matches!(&step.until, Until::Joined { addresses, .. } if addresses.contains(&member.address))
+    })
 }
 
 /// True if a restarted storage member can start on a different node. With `spread`, the next plan
