@@ -53,6 +53,7 @@ fn partial_apply_does_not_start_a_cluster_without_a_retained_pool() {
 fn destroy_retains_no_data_of_two_control_pools() {
     let destroy = || Command::Destroy("cluster.east".to_owned());
     let mut site = Site::loaded(plain("iotdb", &["east"]));
+    let original = site.document.clone();
     let pools = site.document["cluster"]["east"]["pool"].as_object_mut().unwrap();
     let control = pools.remove("config").unwrap();
     pools.insert("next".to_owned(), control);
@@ -66,9 +67,21 @@ fn destroy_retains_no_data_of_two_control_pools() {
         if let [refusal] = site.attempt(destroy(), &[]).refusals.as_slice() {
             assert!(refusal.reason.contains("`next` and `config` is unfinished"), "{refusal:?}");
             refused += 1;
-            site.succeed(Command::Apply);
-            site.succeed(destroy());
-            site.succeed(Command::Apply);
+
+            for document in [&site.document, &original] {
+                let mut site = site.copy();
+                site.document = document.clone();
+                site.succeed(Command::Apply);
+                site.succeed(destroy());
+                site.succeed(Command::Apply);
+            }
+
+            // The advice for a cluster whose data is not needed.
+            assert!(refusal.help.contains("delete statefulset east-config"), "{refusal:?}");
+            let old = ObjectKey::namespaced(Kind::StatefulSet, NAMESPACE, "east-config");
+            site.sandbox.modify_cluster(|world| world.delete(&old));
+            site.pass(120);
+            site.succeed(Command::DestroyVolumes("cluster.east".to_owned()));
         } else {
             destroyed += 1;
         }
