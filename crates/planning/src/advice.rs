@@ -139,7 +139,7 @@ pub fn next(
     let for_problem = upgrade::next(survey, plan, invocation, for_problem);
     let alert = || Some(alerts::all(survey, invocation).into_iter().next()?.advice);
     let for_problem = for_problem.or_else(alert).or_else(|| spread::next(survey, plan, invocation));
-    let for_problem = for_problem.or_else(|| users::next(stack, plan, invocation));
+    let for_problem = for_problem.or_else(|| users::next(survey, plan, invocation));
     for_problem.or_else(|| backups::next(survey, invocation))
 }
 

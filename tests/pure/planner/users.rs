@@ -9,6 +9,7 @@ use tsinfra::plan::step::Until;
 use tsinfra::sandbox::{SimUser, SimUsers};
 
 use super::selected::{exclude, plan_selection, target};
+use super::status_advice::next_advice;
 use super::*;
 
 const IOTDB: &str = r#"
@@ -146,6 +147,21 @@ fn rotation_restarts_nothing_and_needs_no_healthy_cluster() {
         assert_eq!(Vec::from_iter(plan.changes.keys()), [&secret()]);
         run(&world, &plan);
         assert_ne!(users(&world)["ingest"].password, before, "{engine}");
+    }
+}
+
+#[test]
+fn status_reports_a_dropped_user_but_no_new_one() {
+    for engine in [IOTDB, TDENGINE, KWDB] {
+        let (world, stack) = created(&[engine, INGEST]);
+        assert_eq!(next_advice(&world, &declared(&[engine, INGEST, GRAFANA])), None, "{engine}");
+
+        edit_users(&world, SimUsers::clear);
+        let why = next_advice(&world, &stack).unwrap().why;
+        assert!(why.starts_with("cluster.db.user.ingest is missing from the database"), "{why}");
+
+        apply_all(&world, &stack);
+        assert_eq!(next_advice(&world, &stack), None, "{engine}");
     }
 }
 

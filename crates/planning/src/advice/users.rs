@@ -1,15 +1,46 @@
 //! The findings of `status` about application users.
 
+use tsinfra_model::observed::Observed;
 use tsinfra_model::plan::Plan;
 use tsinfra_model::plan::fix::Subcommand;
 use tsinfra_model::plan::invocation::Invocation;
+use tsinfra_model::plan::step::Until;
 use tsinfra_model::stack::{Repair, Stack};
 
 use super::Advice;
+use crate::survey::StackSurvey;
 
-pub(super) fn next(stack: &Stack, plan: Option<&Plan>, invocation: &Invocation) -> Option<Advice> {
-    let plan = plan?;
-    rotated(stack, plan, invocation).or_else(|| skipped(stack, plan, invocation))
+pub(super) fn next(
+    survey: &StackSurvey,
+    plan: Option<&Plan>,
+    invocation: &Invocation,
+) -> Option<Advice> {
+    let (stack, plan) = (&survey.stack, plan?);
+    missing(survey, plan, invocation)
+        .or_else(|| rotated(stack, plan, invocation))
+        .or_else(|| skipped(stack, plan, invocation))
+}
+
+fn missing(survey: &StackSurvey, plan: &Plan, invocation: &Invocation) -> Option<Advice> {
+    let step = plan.steps.values().find(|step| match &step.until {
+        Until::User { cluster, user, .. } => is_missing(&survey.observed, cluster, user),
+        _ => false,
+    })?;
+    let user = plan.content_of(step)?;
+
+    let why = format!(
+        "{user} is missing from the database, so its clients cannot log in. To create the user, run:"
+    );
+    Some(Advice::new(&survey.stack, invocation, why, Subcommand::ApplyTarget(user.to_string())))
+}
+
+/// True if the database lacks a user that an apply has declared. A new user has no clients yet.
+fn is_missing(observed: &Observed, cluster: &str, user: &str) -> bool {
+    let state = observed.inventory.as_ref().and_then(|state| state.clusters.get(cluster));
+    let existing = observed.users.get(cluster).and_then(|view| view.existing.as_ref().ok());
+
+    state.is_some_and(|state| state.users.contains(user))
+        && existing.is_some_and(|existing| !existing.accounts.contains_key(user))
 }
 
 fn rotated(stack: &Stack, plan: &Plan, invocation: &Invocation) -> Option<Advice> {
