@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use db_engine::engine::CommandOutput;
+use futures_util::future::try_join_all;
 use serde_json::Value;
 use tsinfra_model::backup::job::{self, JobSetting, LABEL_BACKUP, StagingVolume};
 use tsinfra_model::backup::request::{DataOperation, DataRequest, DataResponse, MemberHandle};
@@ -87,28 +88,28 @@ pub(super) async fn create_all(
                 members.iter().map(|member| member.pod.as_pod().node_name()).collect();
             let claims: Vec<&str> = members.iter().map(|member| &*member.volume.claim).collect();
             check_claims(run, &claims, nodes.len()).await?;
-            for JobHost { pod, process, volume } in members {
+
+            let labels = members.iter().map(|member| process_label(run, &member.process));
+            let labels = try_join_all(labels).await?;
+            for (JobHost { pod, process, volume }, label) in members.into_iter().zip(labels) {
                 let key = job::key(namespace, &process.pod.name);
-                let label = DataRequest::ProcessLabel(&process.pod, &process.container);
-                let label = run.context.world.access_data(&label).await;
-                let DataResponse::Worker(label) =
-                    label.map_err(|why| failed(format!("{}: {why}", process.pod.name)))?
-                else {
-                    return Err(out_of_order());
-                };
-                let manifest = job::for_member(
-                    &key,
-                    setting,
-                    pod,
-                    &volume,
-                    &label.stdout,
-                    observed.kubernetes,
-                );
+                let manifest =
+                    job::for_member(&key, setting, pod, &volume, &label, observed.kubernetes);
                 workers.push(create(run, key, manifest, Some(process)).await?);
             }
         }
     }
     Ok(())
+}
+
+/// Reads the SELinux label of a member's process.
+async fn process_label(run: TaskRun<'_>, process: &MemberProcess) -> Result<String, StepOutcome> {
+    let request = DataRequest::ProcessLabel(&process.pod, &process.container);
+    match run.context.world.access_data(&request).await {
+        Ok(DataResponse::Worker(output)) => Ok(output.stdout),
+        Ok(_) => Err(out_of_order()),
+        Err(why) => Err(failed(format!("{}: {why}", process.pod.name))),
+    }
 }
 
 /// A running member beside which a Job can start.
