@@ -8,6 +8,7 @@ mod table;
 use std::time::Duration;
 
 use db_engine::cluster::EngineKind;
+use db_engine::drivers::driver;
 use db_engine::statement::Statement;
 
 use self::dialect::Dialect;
@@ -103,6 +104,12 @@ fn generate(engine: EngineKind, seed: u64, histories: usize) -> Script {
     Script { rounds: [first, second, corrections], queries, sequel, sequel_queries }
 }
 
+/// True if the backups of this release can skip a window whose files are unchanged.
+fn skips_windows(engine: EngineKind, version: &str) -> bool {
+    let files = driver(engine).info().backups.and_then(|backups| backups.partition_files());
+    files.is_some_and(|files| files.supports(version))
+}
+
 /// Creates the source, and replaces `deployment` with its restored copy.
 pub(crate) async fn run(deployment: &mut Deployment<'_>) -> Result<(), Error> {
     let Options { histories, seed, .. } = *deployment.options;
@@ -116,7 +123,7 @@ pub(crate) async fn run(deployment: &mut Deployment<'_>) -> Result<(), Error> {
         deployment.place.directory.join("histories.sql"),
         Vec::from_iter(texts).join("-- backup\n"),
     )?;
-    let has_stamps = matches!(deployment.engine.kind, EngineKind::Kaiwudb(_));
+    let has_stamps = skips_windows(deployment.engine.kind, &deployment.cluster().version);
     deployment.reshape(|shape| {
         shape.trusts_files = has_stamps;
         shape.avoids_defaults = true;
