@@ -68,10 +68,15 @@ fn destroy_retains_no_data_of_two_control_pools() {
             assert!(refusal.reason.contains("`next` and `config` is unfinished"), "{refusal:?}");
             refused += 1;
 
-            for document in [&site.document, &original] {
-                let mut site = site.copy();
-                site.document = document.clone();
-                site.succeed(Command::Apply);
+            let mut finished = site.copy();
+            finished.succeed(Command::Apply);
+
+            // The old pool may first need the deletion of a removed member's PVC.
+            let mut reverted = site.copy();
+            reverted.document = original.clone();
+            reverted.follow_advice();
+
+            for mut site in [finished, reverted] {
                 site.succeed(destroy());
                 site.succeed(Command::Apply);
             }
