@@ -1,5 +1,6 @@
 //! The findings of `status` about application users.
 
+use db_engine::users::UserCondition;
 use tsinfra_model::observed::Observed;
 use tsinfra_model::plan::Plan;
 use tsinfra_model::plan::fix::Subcommand;
@@ -23,7 +24,9 @@ pub(super) fn next(
 
 fn missing(survey: &StackSurvey, plan: &Plan, invocation: &Invocation) -> Option<Advice> {
     let step = plan.steps.values().find(|step| match &step.until {
-        Until::User { cluster, user, .. } => is_missing(&survey.observed, cluster, user),
+        Until::User { cluster, user, condition: UserCondition::Exists { .. } } => {
+            has_clients(&survey.observed, cluster, user)
+        }
         _ => false,
     })?;
     let user = plan.content_of(step)?;
@@ -34,13 +37,10 @@ fn missing(survey: &StackSurvey, plan: &Plan, invocation: &Invocation) -> Option
     Some(Advice::new(&survey.stack, invocation, why, Subcommand::ApplyTarget(user.to_string())))
 }
 
-/// True if the database lacks a user that an apply has declared. A new user has no clients yet.
-fn is_missing(observed: &Observed, cluster: &str, user: &str) -> bool {
+/// True if an earlier apply has declared this user, and its database is running.
+fn has_clients(observed: &Observed, cluster: &str, user: &str) -> bool {
     let state = observed.inventory.as_ref().and_then(|state| state.clusters.get(cluster));
-    let existing = observed.users.get(cluster).and_then(|view| view.existing.as_ref().ok());
-
-    state.is_some_and(|state| state.users.contains(user))
-        && existing.is_some_and(|existing| !existing.accounts.contains_key(user))
+    state.is_some_and(|state| state.users.contains(user)) && observed.topology(cluster).is_some()
 }
 
 fn rotated(stack: &Stack, plan: &Plan, invocation: &Invocation) -> Option<Advice> {
