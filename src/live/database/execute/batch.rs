@@ -5,6 +5,7 @@ use std::time::Duration;
 use db_engine::backup::Definition;
 use db_engine::backup::batch_calls::{BatchCallError, BatchCalls};
 use db_engine::statement::Answer;
+use futures_util::future::join_all;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::timeout;
@@ -18,6 +19,8 @@ use crate::wording::count;
 
 /// The first call also creates the database's schema regions.
 const CALL_TIMEOUT: Duration = Duration::from_secs(300);
+
+const SESSIONS_MAX: usize = 8;
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum BatchError {
@@ -33,7 +36,8 @@ pub(super) enum BatchError {
     Timeout,
 }
 
-/// Creates objects in one session, which ends with its connection.
+/// Creates objects in several sessions at once. Each call waits for a replicated write, which
+/// concurrent calls share.
 pub(super) async fn create(
     api: &ApiClient,
     scope: &DatabaseScope,
@@ -43,7 +47,24 @@ pub(super) async fn create(
     objects: &[&Definition],
 ) -> Result<(), BatchError> {
     let native = DatabaseScope { port: calls.port(), ..scope.clone() };
-    let opened = timeout(CALL_TIMEOUT, member.open(api, &native)).await;
+    let shares = calls.divide(objects, SESSIONS_MAX);
+
+    // After a failure, the caller reads which objects exist. No call may be in progress then.
+    let sessions =
+        shares.iter().map(|share| create_share(api, &native, member, login, calls, share));
+    join_all(sessions).await.into_iter().collect()
+}
+
+/// Creates objects in one session, which ends with its connection.
+async fn create_share(
+    api: &ApiClient,
+    native: &DatabaseScope,
+    member: &Transport,
+    login: &DatabaseCredentials,
+    calls: &dyn BatchCalls,
+    objects: &[&Definition],
+) -> Result<(), BatchError> {
+    let opened = timeout(CALL_TIMEOUT, member.open(api, native)).await;
     let mut channel = opened.map_err(|_| BatchError::Timeout)??;
     let connection = channel.next_stream().await?;
     let log = connection.log;

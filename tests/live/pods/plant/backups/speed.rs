@@ -70,6 +70,10 @@ fn backup_benchmark() {
     plant.sql("DELETE DATABASE root.bulk");
     let restore = plant.measure("restore", &["restore", "db", "--database", "root.bulk"]);
     plant.sql("DELETE DATABASE root.bulk");
+    plant.sql("CREATE DATABASE root.bulk");
+    let define = include_str!("../../define.py");
+    let creation = plant.run_client(&python, define, &[devices, SERIES_PER_DEVICE]);
+    let creation: f64 = creation.trim().parse().expect("seconds");
     let volume = directory.ancestors().find(|path| path.join("ext").exists()).expect("a volume");
     let target = volume.join("ext/plain");
     std::fs::create_dir(&target).expect("a directory that the member can read");
@@ -83,8 +87,9 @@ fn backup_benchmark() {
     };
     let load = seconds(|| files.iter().for_each(|file| drop(plant.sql(&statement(file)))));
     print_uncaptured(&format!(
-        "restic restore: {download:.1} s; LOAD: {load:.1} s; tsinfra takes {:.2} times as long",
-        restore / (download + load)
+        "restic restore: {download:.1} s; batch creation: {creation:.1} s; LOAD: {load:.1} s; \
+         tsinfra takes {:.2} times as long",
+        restore / (download + creation + load)
     ));
     plant.measure("drill", &["drill"]);
 }
@@ -168,13 +173,20 @@ impl PodFixture {
 
     /// Writes a row of random values to each device at each of these times, and flushes them.
     pub(super) fn fill(&self, python: &Path, devices: u64, times: Range<u64>) {
+        let numbers = [devices, SERIES_PER_DEVICE, times.start, times.end];
+        self.run_client(python, include_str!("../../fill.py"), &numbers);
+        self.flush();
+    }
+
+    /// Runs a Python script with a DataNode's address and these numbers, and returns its output.
+    fn run_client(&self, python: &Path, script: &str, numbers: &[u64]) -> String {
         let pods = self.client.objects(Kind::Pod);
         let (_, pod) = pods.iter().find(|(key, _)| key.name == "db-data-0").expect("a DataNode");
+
         let mut client = Command::new(python);
-        client.args(["-c", include_str!("../../fill.py")]);
-        client.arg(pod.text("/status/podIP").expect("an address"));
-        client.args([devices, SERIES_PER_DEVICE, times.start, times.end].map(|it| it.to_string()));
-        assert!(client.status().expect("Python runs").success());
-        self.flush();
+        client.args(["-c", script]).arg(pod.text("/status/podIP").expect("an address"));
+        let output = client.args(numbers.iter().map(u64::to_string)).output().expect("Python runs");
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        String::from_utf8(output.stdout).expect("text")
     }
 }
