@@ -5,6 +5,7 @@
 
 mod access;
 mod aggregates;
+mod by_device;
 mod dropped;
 mod pages;
 mod series;

@@ -1,5 +1,6 @@
 //! Tests the time ranges and the comparison of fingerprints, and IoTDB's part of a backup.
 
+mod by_device;
 mod dropped;
 mod unused_schemas;
 mod iotdb;

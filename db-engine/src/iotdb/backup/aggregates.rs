@@ -3,6 +3,7 @@
 
 use serde_json::Value;
 
+use super::by_device::{self, DeviceAggregates};
 use super::sql;
 use crate::backup::fingerprint::{aggregate, merge};
 use crate::backup::{
@@ -44,29 +45,25 @@ struct Batch<'a> {
     columns: &'a [ColumnShape],
 }
 
-fn batches(database: &DatabaseDefinition) -> impl Iterator<Item = Batch<'_>> {
-    let tables = database.tables.iter();
-    tables.flat_map(|table| {
+fn batches(tables: &[TableShape]) -> impl Iterator<Item = Batch<'_>> {
+    tables.iter().flat_map(|table| {
         table.columns.chunks(SERIES_PER_QUERY).map(move |columns| Batch { table, columns })
     })
 }
 
-/// Selects `expressions`, each with an alias, because the tree dialect omits the columns of series
-/// that do not exist.
 fn select(
     database: &DatabaseDefinition,
     table: &TableShape,
     expressions: impl Iterator<Item = String>,
     clause: &str,
 ) -> Statement {
-    let list: Vec<String> =
-        expressions.enumerate().map(|(at, expression)| format!("{expression} AS c{at}")).collect();
-    let text = format!("SELECT {} FROM {}{clause}", list.join(", "), sql::source(database, table));
+    let list = sql::select_list(expressions);
+    let text = format!("SELECT {list} FROM {}{clause}", sql::source(database, table));
     sql::in_dialect(database, Statement::read(text))
 }
 
 fn selected(table: &ResultTable, at: usize) -> &Value {
-    let cell = || table.rows.first()?.get(table.column(&format!("c{at}"))?);
+    let cell = || table.rows.first()?.get(table.column(&sql::alias(at))?);
     cell().unwrap_or(&Value::Null)
 }
 
@@ -74,24 +71,29 @@ pub(super) fn time_bounds(
     database: &DatabaseDefinition,
     answers: &Answers,
 ) -> QueryResult<Option<TimeRange>> {
-    let query = |Batch { table, columns }| {
-        let bounds = |column: &ColumnShape| {
-            ["min_time", "max_time"].map(|name| format!("{name}({})", column.name))
-        };
-        if is_tree_model(&database.name) {
-            return select(database, table, columns.iter().flat_map(bounds), "");
-        }
-        let time = sql::time_column(table);
-        select(database, table, ["min", "max"].iter().map(|name| format!("{name}({time})")), "")
-    };
-    let queries: Vec<Statement> = batches(database).map(query).collect();
+    let DeviceAggregates { series, rest } = by_device::read(database, first_and_last, "", answers)?;
+    let queries = Vec::from_iter(batches(&rest).map(|batch| bounds_query(database, batch)));
     answers.require(queries.iter().cloned())?;
-    let mut times = Vec::new();
+
+    let cells = series.into_iter().flat_map(|(_, cells)| cells);
+    let mut times = Vec::from_iter(cells.filter_map(Value::as_i64));
     for query in &queries {
         times.extend(answers.table(query)?.table.rows.iter().flatten().filter_map(Value::as_i64));
     }
     let bounds = times.iter().min().zip(times.iter().max());
     Ok(bounds.map(|(first, last)| TimeRange { start: *first, end: last.saturating_add(1) }))
+}
+
+fn first_and_last(series: &ColumnShape) -> Vec<String> {
+    ["min_time", "max_time"].map(|function| format!("{function}({})", series.name)).into()
+}
+
+fn bounds_query(database: &DatabaseDefinition, Batch { table, columns }: Batch<'_>) -> Statement {
+    if is_tree_model(&database.name) {
+        return select(database, table, columns.iter().flat_map(first_and_last), "");
+    }
+    let time = sql::time_column(table);
+    select(database, table, ["min", "max"].iter().map(|name| format!("{name}({time})")), "")
 }
 
 /// The count of a column, followed by the aggregates of its values.
@@ -129,12 +131,52 @@ pub(super) fn fingerprint(
     range: TimeRange,
     answers: &Answers,
 ) -> QueryResult<Fingerprint> {
-    let batches = batches(database).filter(|_| range.start < range.end);
-    let all = batches.map(|batch| {
+    if range.start >= range.end {
+        return Ok(Fingerprint::new());
+    }
+
+    // Only the statistics have a cost that does not depend on the number of values.
+    let DeviceAggregates { series, rest } = if method == FingerprintMethod::Statistics {
+        let clause = format!(" WHERE {}", sql::range_filter(sql::TIME, range));
+        by_device::read(database, |series| expressions(method, database, series), &clause, answers)?
+    } else {
+        DeviceAggregates { series: Vec::new(), rest: database.tables.clone() }
+    };
+
+    let reads = batches(&rest).map(|batch| {
         let read = BatchRead { database, batch, range, answers };
         if method == FingerprintMethod::Decoded { read.decode() } else { read.query(method) }
     });
-    Ok(gather(all)?.into_iter().flatten().collect())
+    let mut all = Fingerprint::from_iter(gather(reads)?.into_iter().flatten());
+
+    for (column, cells) in series {
+        all.extend(digest(method, column, &cells).map(|digest| (column.name.clone(), digest)));
+    }
+    Ok(all)
+}
+
+/// Reads the results of a column's [`expressions`]. Returns `None` if the column has no values.
+fn digest(
+    method: FingerprintMethod,
+    column: &ColumnShape,
+    cells: &[&Value],
+) -> Option<SeriesDigest> {
+    let (count, aggregates) = cells.split_first()?;
+    let count = count.as_u64().filter(|count| *count > 0)?;
+    let mut digest = SeriesDigest::new(count, aggregates.iter().copied().map(aggregate).collect());
+    if method == FingerprintMethod::Values {
+        return Some(digest);
+    }
+
+    // With a NaN, the extremes depend on the order of the values.
+    if digest.aggregates.contains(&None) {
+        digest.aggregates.fill(None);
+    }
+    // A compaction recomputes the statistics from the rounded values.
+    if column.kind == ValueKind::Float {
+        digest.rounding = rounding(&digest.aggregates[1..]);
+    }
+    Some(digest)
 }
 
 #[derive(Clone, Copy)]
@@ -240,20 +282,8 @@ impl BatchRead<'_> {
         for column in columns {
             let first = next;
             next += expressions(method, database, column).len();
-            let count = selected(result, first).as_u64().unwrap_or_default();
-            let mut digest = SeriesDigest::new(
-                count,
-                (first + 1..next).map(|at| aggregate(selected(result, at))).collect(),
-            );
-            // With a NaN, the extremes depend on the order of the values.
-            if method != FingerprintMethod::Values && digest.aggregates.contains(&None) {
-                digest.aggregates.fill(None);
-            }
-            // A compaction recomputes the statistics from the rounded values.
-            if method != FingerprintMethod::Values && column.kind == ValueKind::Float {
-                digest.rounding = rounding(&digest.aggregates[1..]);
-            }
-            found.extend((count > 0).then(|| (self.name(column), digest)));
+            let cells = Vec::from_iter((first..next).map(|at| selected(result, at)));
+            found.extend(digest(method, column, &cells).map(|digest| (self.name(column), digest)));
         }
         Ok(found)
     }

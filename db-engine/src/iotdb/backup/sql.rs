@@ -44,6 +44,18 @@ pub(super) fn source(database: &DatabaseDefinition, table: &TableShape) -> Strin
     }
 }
 
+/// Gives each expression an alias, because the tree dialect omits the columns of series that do not
+/// exist.
+pub(super) fn select_list(expressions: impl Iterator<Item = String>) -> String {
+    let named = expressions.enumerate().map(|(at, text)| format!("{text} AS {}", alias(at)));
+    Vec::from_iter(named).join(", ")
+}
+
+/// Returns the name of a column of [`select_list`].
+pub(super) fn alias(position: usize) -> String {
+    format!("c{position}")
+}
+
 pub(super) fn in_dialect(database: &DatabaseDefinition, statement: Statement) -> Statement {
     if is_tree_model(&database.name) { statement } else { statement.with_table_dialect() }
 }
@@ -58,7 +70,10 @@ pub(super) fn time_column(table: &TableShape) -> String {
 }
 
 pub(super) fn time_filter(table: &TableShape, range: TimeRange) -> String {
-    let time = time_column(table);
+    range_filter(&time_column(table), range)
+}
+
+pub(super) fn range_filter(time: &str, range: TimeRange) -> String {
     format!("{time} >= {} AND {time} < {}", range.start, range.end)
 }
 

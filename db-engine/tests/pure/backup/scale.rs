@@ -21,7 +21,7 @@ fn table(columns: &[&str], rows: Vec<Vec<Value>>) -> Answer {
     })
 }
 
-fn serve<T>(
+pub(super) fn serve<T>(
     answer: impl Fn(&str) -> Answer,
     read: impl Fn(&Answers) -> QueryResult<T>,
 ) -> Result<T, String> {

@@ -7,6 +7,7 @@ use super::store::Store;
 use crate::pods::plant::lifecycle::SECURED;
 
 const DEVICES: usize = 1500;
+const SIMILAR_DEVICES: usize = 6;
 
 /// A row of a device without a clock, a current row, and a row from 2100.
 const TIMES: [i64; 3] = [5, 1_772_323_200_000, 4_102_444_800_000];
@@ -56,6 +57,22 @@ fn create_series(plant: &PodFixture) {
     }
 }
 
+/// Devices that share their queries, with names that need quotes. The type of `n` separates some.
+fn create_similar_devices(plant: &PodFixture) {
+    for number in 0..SIMILAR_DEVICES {
+        let alignment = if number % 2 == 0 { "ALIGNED" } else { "" };
+        let rows = TIMES.map(|time| format!("({time}, {number}.5, 'text', true)")).join(", ");
+        plant.sql(&format!(
+            "INSERT INTO root.fleet.hall.`pump {number}`(time, `true`, device, `a.b`) {alignment} \
+             VALUES {rows}"
+        ));
+
+        let data_type = if number == 0 { "INT32" } else { "INT64" };
+        plant.sql(&format!("CREATE TIMESERIES root.fleet.counter{number}.n {data_type}"));
+        plant.sql(&format!("INSERT INTO root.fleet.counter{number}(time, n) VALUES (7, {number})"));
+    }
+}
+
 fn create_devices(plant: &PodFixture) {
     plant.sql("T CREATE DATABASE fleet");
     plant.sql("T CREATE TABLE fleet.readings(device STRING TAG, n INT64 FIELD)");
@@ -81,13 +98,18 @@ fn real_database_is_restored_after_a_drop() {
     plant.log_in();
 
     create_series(&plant);
+    create_similar_devices(&plant);
     create_devices(&plant);
     let expected = plant.sorted_rows(COMPARED);
-    assert_eq!(Vec::from_iter(expected.iter().map(Vec::len)), [25, 2, 3, DEVICES + 2]);
+    let sizes = [25 + 4 * SIMILAR_DEVICES, 2 + 2 * SIMILAR_DEVICES, 3, DEVICES + 2];
+    assert_eq!(Vec::from_iter(expected.iter().map(Vec::len)), sizes);
 
     plant.stack += "keep = { last = 1 }\n[cluster.db.database.fleet]\n";
     plant.apply("the database declared");
-    let backup = plant.run("backed up", &["backup", "--auto-approve"]);
+    let backup = plant.run("backed up", &["backup", "--auto-approve", "-v"]);
+    // No series of the pumps needs a query of its own.
+    assert!(!backup.text.contains("count(hall."), "{}", backup.text);
+    assert!(backup.text.contains("count(counter0.n)"), "{}", backup.text);
     assert!(backup.text.contains("Backup complete!"), "{}", backup.text);
     let listed: Value =
         serde_json::from_str(&plant.run("listed", &["backups", "--json"]).text).expect("JSON");
