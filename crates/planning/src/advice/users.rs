@@ -16,7 +16,8 @@ pub(super) fn next(
     plan: Option<&Plan>,
     invocation: &Invocation,
 ) -> Option<Advice> {
-    let (stack, plan) = (&survey.stack, plan?);
+    let plan = plan?;
+    let stack = &survey.stack;
     missing(survey, plan, invocation)
         .or_else(|| rotated(stack, plan, invocation))
         .or_else(|| skipped(stack, plan, invocation))

@@ -122,7 +122,8 @@ impl<'devices, 'a> DeviceQuery<'devices, 'a> {
         expressions: impl Fn(&ColumnShape) -> Vec<String>,
         clause: &str,
     ) -> Self {
-        let (mut all, mut counts) = (Vec::new(), Vec::new());
+        let mut all = Vec::new();
+        let mut counts = Vec::new();
         for column in &devices[0].series {
             // Without its device, a name such as `true` or `device` would have a different meaning.
             let name = match sql::split_path(&column.name).1 {
