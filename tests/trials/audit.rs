@@ -137,7 +137,10 @@ fn placed_histories_have_no_false_statement() {
 #[test]
 #[ignore = ".ci/run fast"]
 fn members_stay_with_their_host_paths() {
-    audit(generated((0..5).chain([910_045, 283_628_722, 1_802_597_161])), Mix::HOST_PATHS);
+    audit(
+        generated((0..5).chain([910_045, 283_628_722, 1_802_597_161, 1_327_851_295])),
+        Mix::HOST_PATHS,
+    );
 }
 
 #[test]

@@ -35,15 +35,24 @@ pub fn can_pods_move(observed: &Observed) -> bool {
 }
 
 impl<'a> ClusterModel<'a> {
-    /// Omits the volumes of members that have not joined the database yet, or have been drained.
+    /// Returns the unpinned volumes of the members that run or should run.
     pub fn unpinned_volumes(&self, observed: &'a Observed) -> Vec<UnpinnedVolume<'_, 'a>> {
+        self.unpinned_volumes_of(observed, RosterFilter::Current)
+    }
+
+    /// Omits the volumes of members that have not joined the database yet, or have been drained.
+    pub fn unpinned_volumes_of(
+        &self,
+        observed: &'a Observed,
+        members: RosterFilter,
+    ) -> Vec<UnpinnedVolume<'_, 'a>> {
         let mut found = Vec::new();
         if !can_pods_move(observed) {
             return found;
         }
 
         let pools = self.roster.managed_pools();
-        for member in pools.flat_map(|pool| pool.all_members(RosterFilter::Current)) {
+        for member in pools.flat_map(|pool| pool.all_members(members)) {
             for storage in member.volumes_with_undeclared() {
                 let Some((pvc, live)) = storage.pvc.zip(storage.volume) else { continue };
                 let is_bound = live.as_volume().pvc_uid() == Some(pvc.uid());

@@ -97,6 +97,31 @@ fn member_that_is_down_starts_only_after_its_volume_is_pinned() {
 }
 
 #[test]
+fn recovery_of_a_removed_pool_waits_until_its_volumes_are_pinned() {
+    for engine in ENGINES {
+        let mut site = unpinned(engine);
+        site.scale("east-data", 2);
+        site.sandbox.modify_cluster(|world| {
+            world.fail_database("mill/east", DatabaseFault::Unresponsive, WEEK)
+        });
+        let before = mounts(&site.sandbox.snapshot());
+
+        let pools = site.document["cluster"]["east"]["pool"].as_object_mut().unwrap();
+        let pool = pools.remove("data").unwrap();
+        pools.insert("fresh".to_owned(), pool);
+
+        for command in [Command::Apply, Command::Target("cluster.east".to_owned())] {
+            let run = site.attempt(command, &[]);
+            let is_refused = run.refusals.iter().any(|refusal| {
+                refusal.code == RefusalCode::Unpinned && refusal.reason.contains("east-data-2")
+            });
+            assert!(is_refused, "{}", site.report("east-data-2 may start"));
+            assert_eq!(mounts(&site.sandbox.snapshot()), before);
+        }
+    }
+}
+
+#[test]
 fn only_requested_and_verified_volumes_are_pinned() {
     let pinned = |site: &Site| {
         let world = site.sandbox.snapshot();

@@ -16,6 +16,7 @@ use crate::cluster_model::database_pools::known_replicas;
 use crate::cluster_model::layout::{DataByMember, LayoutSources};
 use crate::cluster_model::member::{MemberIntent, MemberModel, MemberWorkload};
 use crate::cluster_model::roster::{Roster, RosterFilter, RosterPool};
+use crate::planner::facts::membership::members::replica_count;
 use crate::planner::input::PlanInput;
 
 /// Returns the change of each cluster in which the plan adds, removes, expands or moves anything,
@@ -84,13 +85,7 @@ impl<'a> PlanOutcome<'a> {
             match &step.action {
                 Action::Expand { .. } => expanded.extend(step.action.object()),
                 Action::Delete { .. } => deleted.extend(step.action.object()),
-                Action::Create { object, manifest } | Action::Update { object, manifest, .. } => {
-                    sizes.extend(manifest["spec"]["replicas"].as_u64().map(|size| (object, size)));
-                }
-                Action::Scale { object, to, .. } => {
-                    sizes.insert(object, u64::from(*to));
-                }
-                _ => {}
+                action => sizes.extend(replica_count(action)),
             }
         }
 

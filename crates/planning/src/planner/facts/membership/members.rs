@@ -14,6 +14,7 @@ use tsinfra_model::k8s::object::{
 };
 use tsinfra_model::names;
 use tsinfra_model::observed::LiveObject;
+use tsinfra_model::plan::step::Action;
 use tsinfra_model::stack::Cluster;
 
 use crate::cluster_model::cluster::ClusterModel;
@@ -129,6 +130,17 @@ pub fn external_scale_down(input: &PlanInput<'_>, pool: &RosterPool<'_>) -> Opti
     // The stack has no size for a retired pool, but the database still needs all of its members.
     let wanted = if pool.is_retired() { returning } else { pool.replicas() };
     (current < wanted && wanted <= returning).then_some((current, wanted))
+}
+
+/// Returns the StatefulSet whose replica count an action sets, and that count.
+pub fn replica_count(action: &Action) -> Option<(&ObjectKey, u64)> {
+    match action {
+        Action::Create { object, manifest } | Action::Update { object, manifest, .. } => {
+            Some((object, manifest["spec"]["replicas"].as_u64()?))
+        }
+        Action::Scale { object, to, .. } => Some((object, u64::from(*to))),
+        _ => None,
+    }
 }
 
 /// Returns the last member that a scale-in outside tsinfra has stopped, and that the database may

@@ -13,9 +13,11 @@ use tsinfra_model::plan::refusal_code::RefusalCode;
 use tsinfra_model::plan::step::Action;
 use tsinfra_model::plan::{ChangeOperation, Plan, PlanPurpose};
 
-use crate::cluster_model::member::{MemberIntent, MemberModel, MemberWorkload};
+use crate::cluster_model::member::{MemberModel, MemberWorkload};
+use crate::cluster_model::roster::RosterFilter;
 use crate::cluster_model::unpinned::{DataLocation, UnpinnedVolume, can_pods_move};
 use crate::planner::draft::delete_id;
+use crate::planner::facts::membership::members::replica_count;
 use crate::planner::findings::{Changes, Findings};
 use crate::planner::input::PlanInput;
 
@@ -85,7 +87,9 @@ pub fn refuse_starts(input: &PlanInput<'_>, plan: &Plan) -> Findings {
 
     let new_pods = LazyCell::new(|| NewPods::of(plan));
     for cluster in &input.model.clusters {
-        for volume in cluster.unpinned_volumes(input.observed) {
+        // A recovery also starts members that the stack no longer declares. While the database does
+        // not respond, only their PVCs show that they exist.
+        for volume in cluster.unpinned_volumes_of(input.observed, RosterFilter::All) {
             let is_discarded = plan.steps.contains_key(&delete_id(volume.pvc))
                 || input.is_declared_lost(&volume.member.key);
             if !is_discarded && new_pods.includes(volume.member) {
@@ -100,28 +104,22 @@ pub fn refuse_starts(input: &PlanInput<'_>, plan: &Plan) -> Findings {
 #[derive(Default)]
 struct NewPods<'a> {
     deleted: BTreeSet<&'a ObjectKey>,
-    /// The highest replica count to which a step scales each StatefulSet.
-    scaled: BTreeMap<&'a ObjectKey, u32>,
-    /// The objects that get their declared manifest.
-    written: BTreeSet<&'a ObjectKey>,
+    /// The highest replica count that a step gives each StatefulSet.
+    sizes: BTreeMap<&'a ObjectKey, u64>,
 }
 
 impl<'a> NewPods<'a> {
     fn of(plan: &'a Plan) -> Self {
         let mut pods = Self::default();
         for step in plan.steps.values() {
-            match &step.action {
-                Action::Delete { object: pod, .. } | Action::ForceDeletePod { pod, .. } => {
-                    pods.deleted.insert(pod);
-                }
-                Action::Scale { object, to, .. } => {
-                    let highest = pods.scaled.entry(object).or_default();
-                    *highest = (*highest).max(*to);
-                }
-                Action::Create { object, .. } | Action::Update { object, .. } => {
-                    pods.written.insert(object);
-                }
-                _ => {}
+            if let Action::Delete { object: pod, .. } | Action::ForceDeletePod { pod, .. } =
+                &step.action
+            {
+                pods.deleted.insert(pod);
+            }
+            if let Some((set, size)) = replica_count(&step.action) {
+                let highest = pods.sizes.entry(set).or_default();
+                *highest = size.max(*highest);
             }
         }
         pods
@@ -136,8 +134,7 @@ impl<'a> NewPods<'a> {
         }
 
         let Some(set) = names::set_of_pod(&member.key) else { return false };
-        let is_scaled = self.scaled.get(&set).is_some_and(|replicas| *replicas > member.ordinal);
-        is_scaled || member.intent == MemberIntent::Wanted && self.written.contains(&set)
+        self.sizes.get(&set).is_some_and(|size| u64::from(member.ordinal) < *size)
     }
 }
 
