@@ -17,6 +17,8 @@ use super::outcome::{StepOutcome, StepResult};
 use super::step_context::StepContext;
 use super::wait_loop;
 
+pub(super) const RUNNING_ACTIVITY: &str = "the database is running the statement";
+
 type Response = Result<Option<StepOutput>, WriteError>;
 
 /// The response to a statement that the database is still running.
@@ -62,8 +64,7 @@ impl<'a> LateResponse<'a> {
     /// the statement counts as sent, and a later step waits for its result.
     pub(super) async fn read(self, context: &StepContext<'_>, step: &Step) -> StepResult {
         let timeout = Duration::from_secs(step.timeout_seconds);
-        let activity = "the database is running the statement";
-        match wait_loop::watch(context, activity, timeout, self.0).await {
+        match wait_loop::watch(context, RUNNING_ACTIVITY, timeout, self.0).await {
             Ok(response) => Ok(response?),
             Err(StepOutcome::TimedOut(_)) => Ok(Some(StepOutput::StatementUnanswered)),
             Err(outcome) => Err(outcome),

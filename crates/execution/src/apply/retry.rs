@@ -15,7 +15,7 @@ use tsinfra_model::world::{StepOutput, WriteError};
 use super::catch_up::comparison::{Comparisons, UncomparedGroups};
 use super::event::StepEventKind;
 use super::identity::ClusterIds;
-use super::late_response::LateResponse;
+use super::late_response::{LateResponse, RUNNING_ACTIVITY};
 use super::lock_guard::POLL_INTERVAL;
 use super::outcome::StepOutcome;
 use super::step_context::StepContext;
@@ -197,13 +197,9 @@ async fn act<'a>(
         return Err(mismatch);
     }
     let performed = match action.as_ref() {
-        Action::Execute { member, statement, .. } if statement.needs_response() => {
-            let activity = format!("{} is running the statement", member.name);
-            let timeout = Duration::from_secs(step.timeout_seconds);
-            let response = context.world.perform(&action);
-            Box::pin(wait_loop::watch(context, &activity, timeout, response)).await?
-        }
-        Action::Execute { statement, .. } if statement.mode == Mode::LongRunning => {
+        Action::Execute { statement, .. }
+            if statement.mode == Mode::LongRunning && !statement.needs_response() =>
+        {
             match LateResponse::send(context.world, action.into_owned()).await {
                 Ok(response) => response,
                 Err(late) => {
@@ -211,6 +207,20 @@ async fn act<'a>(
                     return Ok(ActionAttempt::Running(late));
                 }
             }
+        }
+        Action::Execute { member, statement, .. } => {
+            let (activity, timeout) = if statement.needs_response() {
+                let activity = format!("{} is running the statement", member.name);
+                (activity, Duration::from_secs(step.timeout_seconds))
+            } else {
+                // Any member may receive an ordinary change, and the request has its own timeout.
+                (RUNNING_ACTIVITY.to_owned(), Duration::MAX)
+            };
+
+            let response = context.world.perform(&action);
+            let watched = Box::pin(wait_loop::watch(context, &activity, timeout, response)).await;
+            // The database may still complete a statement whose response is no longer awaited.
+            watched.inspect_err(|_| context.has_written.set(true))?
         }
         _ => context.world.perform(&action).await,
     };

@@ -356,20 +356,22 @@ fn current_release_is_repaired() {
     assert_eq!(rows(&world, IotdbSim::missing_rows), 0);
 }
 
-/// A world in which a `LOAD` never responds.
-struct EndlessLoad<'a> {
+/// A world in which a statement never gets a response.
+struct EndlessStatement<'a> {
     world: &'a Sandbox,
+    /// The start of the statement's text.
+    prefix: &'static str,
     /// The times at which the lock's Lease was written.
     renewals: std::cell::RefCell<Vec<Duration>>,
 }
 
 #[async_trait::async_trait(?Send)]
-impl World for EndlessLoad<'_> {
+impl World for EndlessStatement<'_> {
     tsinfra_model::delegate_world!(me => me.world;
         target, observe, preview, save_state, delete_state, timestamp, wait_for_change, elapsed);
 
     async fn perform(&self, action: &Action) -> Result<Option<StepOutput>, WriteError> {
-        if matches!(action, Action::Execute { statement, .. } if statement.text.starts_with("LOAD"))
+        if matches!(action, Action::Execute { statement, .. } if statement.text.starts_with(self.prefix))
         {
             std::future::pending::<()>().await;
         }
@@ -391,7 +393,7 @@ impl World for EndlessLoad<'_> {
 fn long_load_keeps_the_lock_and_can_time_out_or_be_interrupted() {
     let sandbox = loaded(THREE);
     let repair = plan(&sandbox, &Task::repair(&sandbox, &stack(THREE), Some("history-data-0")));
-    let world = EndlessLoad { world: &sandbox, renewals: Default::default() };
+    let world = EndlessStatement { world: &sandbox, prefix: "LOAD", renewals: Default::default() };
 
     let outcome = run_until(&world, &repair, |_| false);
     let end = outcome.failed.values().next().expect("a failed step");
@@ -408,4 +410,27 @@ fn long_load_keeps_the_lock_and_can_time_out_or_be_interrupted() {
         |event| matches!(&event.kind, StepEventKind::Waiting { why, .. } if why.concat().contains("is running the")),
     );
     assert_eq!(Vec::from_iter(outcome.failed.values()), [&StepOutcome::Interrupted]);
+}
+
+#[test]
+fn slow_change_keeps_the_lock_and_can_be_interrupted() {
+    let sandbox = loaded(THREE);
+    let change = plan(&sandbox, &stack(&format!("{THREE}\n[cluster.history.database.fresh]\n")));
+    let world = EndlessStatement {
+        world: &sandbox,
+        prefix: "CREATE DATABASE",
+        renewals: Default::default(),
+    };
+
+    let started = sandbox.elapsed();
+    let outcome = run_until(&world, &change, |event| {
+        let StepEventKind::Waiting { why, .. } = &event.kind else { return false };
+        assert_eq!(why, &["the database is running the statement"]);
+        sandbox.elapsed() > started + 2 * LEASE_DURATION
+    });
+
+    assert_eq!(Vec::from_iter(outcome.failed.values()), [&StepOutcome::Interrupted]);
+    assert!(outcome.has_written);
+    let renewals = world.renewals.take();
+    assert!(renewals.windows(2).all(|pair| pair[1] - pair[0] < LEASE_DURATION), "{renewals:?}");
 }
