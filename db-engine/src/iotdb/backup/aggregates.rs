@@ -59,7 +59,12 @@ impl Batch<'_> {
     fn halves_after(self, answer: &Answer) -> Option<[Self; 2]> {
         let Answer::Refused { code, message } = answer else { return None };
         let lacks_memory = *code == QUERY_MEMORY || message.contains(QUERY_MEMORY_MESSAGE);
-        if !lacks_memory || self.columns.len() < 2 {
+        self.halves().filter(|_| lacks_memory)
+    }
+
+    /// Returns `None` for a batch with a single series.
+    fn halves(self) -> Option<[Self; 2]> {
+        if self.columns.len() < 2 {
             return None;
         }
 
@@ -251,6 +256,15 @@ impl BatchRead<'_> {
         Ok(all)
     }
 
+    fn in_halves(
+        self,
+        halves: [Batch<'_>; 2],
+        method: FingerprintMethod,
+    ) -> QueryResult<Fingerprint> {
+        let reads = halves.map(|batch| BatchRead { batch, ..self }.query_once(method));
+        Ok(gather(reads)?.into_iter().flatten().collect())
+    }
+
     /// Reads the range in parts that each span at most [`SPAN_SECONDS_MAX`], and skips the time
     /// without rows.
     fn query(self, method: FingerprintMethod) -> QueryResult<Fingerprint> {
@@ -305,17 +319,14 @@ impl BatchRead<'_> {
             return self.in_parts(parts.to_vec(), |part| part.query(method));
         }
         if let Some(halves) = self.batch.halves_after(answers.answer(&query)?) {
-            let halves = halves.map(|batch| Self { batch, ..self }.query_once(method));
-            return Ok(gather(halves)?.into_iter().flatten().collect());
+            return self.in_halves(halves, method);
         }
         // A series that cannot be decoded has no values, which the comparison reports by name.
         if let Answer::Refused { code: UNDECODABLE, .. } = answers.answer(&query)?
             && method == FingerprintMethod::Decoded
         {
-            let singles = columns.chunks(1).filter(|_| columns.len() > 1);
-            let singles = singles
-                .map(|columns| Self { batch: Batch { table, columns }, ..self }.query(method));
-            return Ok(gather(singles)?.into_iter().flatten().collect());
+            let Some(halves) = self.batch.halves() else { return Ok(Fingerprint::new()) };
+            return self.in_halves(halves, method);
         }
         let (result, mut next, mut found) = (answers.table(&query)?.table, 0, Fingerprint::new());
         for column in columns {
