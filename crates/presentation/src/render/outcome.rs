@@ -11,7 +11,7 @@ use tsinfra_model::plan::policy::UnapprovedStep;
 use tsinfra_model::plan::policy::window::Postponement;
 use tsinfra_model::plan::step::Action;
 use tsinfra_model::plan::upgrade::UpgradeProgress;
-use tsinfra_model::plan::{ChangeOperation, Plan, PlanPurpose, PlanSummary, Refusal};
+use tsinfra_model::plan::{Plan, PlanPurpose, PlanSummary, Refusal};
 use tsinfra_model::world::records::RecordError;
 
 use super::paint::Paint;
@@ -91,10 +91,7 @@ pub fn complete(plan: &Plan, paint: Paint) -> String {
 
 /// Counts the PVCs that remain after a `destroy`, because their volumes still cost money.
 fn kept_pvcs(plan: &Plan) -> String {
-    let kept = plan.changes.iter().filter(|(key, change)| {
-        key.kind == Kind::PersistentVolumeClaim && change.operation == ChangeOperation::Keep
-    });
-    match kept.count() {
+    match stages::count_kept(plan, Kind::PersistentVolumeClaim) {
         0 => String::new(),
         number => format!(", {} kept", count(number, "PVC")),
     }

@@ -92,20 +92,22 @@ impl ApplyProgress {
             ..RunningStep::default()
         });
 
-        let (is_logged, is_notice) = match &event.kind {
+        let mut announcement = None;
+        let is_logged = match &event.kind {
             StepEventKind::Started => {
-                return self.announce_irreversible(step?, number, &title, width);
+                announcement = self.announce_irreversible(step?, &title);
+                announcement.is_some()
             }
-            StepEventKind::Warning { .. } => (true, true),
+            StepEventKind::Warning { .. } => true,
             StepEventKind::Waiting { why, .. } => {
                 running.status = events::waiting(&title, &event.kind);
                 let is_routine = event.at < running.started_at + QUIET_PERIOD;
                 let is_shown = !is_routine || self.detail == PlanDetail::Full;
-                (is_shown && running.note_reason(why.join("; "), event.at), false)
+                is_shown && running.note_reason(why.join("; "), event.at)
             }
             StepEventKind::Failed { .. } => {
                 self.running.remove(&number);
-                (true, true)
+                true
             }
             StepEventKind::Done { .. } => {
                 let has_logged_wait = !running.logged_reason.is_empty();
@@ -113,10 +115,9 @@ impl ApplyProgress {
                 self.done += 1;
                 self.finished_work =
                     self.finished_work.saturating_add(step.map_or(0, typical_seconds));
-                let is_logged = self.detail < PlanDetail::Outline
+                self.detail < PlanDetail::Outline
                     || has_logged_wait
-                    || step.is_some_and(is_milestone);
-                (is_logged, false)
+                    || step.is_some_and(is_milestone)
             }
         };
         if !is_logged {
@@ -124,19 +125,20 @@ impl ApplyProgress {
         }
 
         let label = self.label(number);
-        let text = events::line_within(plan, event, paint, width.saturating_sub(label.len() + 1));
-        Some(ProgressLine { text: format!("{label} {text}"), is_notice })
+        let width = width.saturating_sub(label.len() + 1);
+        let text = match announcement {
+            Some(text) => wrap_progress(&text, width),
+            None => events::line_within(plan, event, paint, width),
+        };
+
+        let is_routine =
+            matches!(event.kind, StepEventKind::Waiting { .. } | StepEventKind::Done { .. });
+        Some(ProgressLine { text: format!("{label} {text}"), is_notice: !is_routine })
     }
 
     /// Reports the first irreversible step when it starts. That step does not wait for all steps
     /// with lower numbers, so its number alone does not show when it is too late for Ctrl-C.
-    fn announce_irreversible(
-        &mut self,
-        step: &Step,
-        number: usize,
-        title: &str,
-        width: usize,
-    ) -> Option<ProgressLine> {
+    fn announce_irreversible(&mut self, step: &Step, title: &str) -> Option<String> {
         let reason = step.effect.obstacle()?;
         // A drill changes only its own copy.
         if self.has_irreversible_started || self.detail == PlanDetail::Outline {
@@ -144,10 +146,7 @@ impl ApplyProgress {
         }
 
         self.has_irreversible_started = true;
-        let label = self.label(number);
-        let text = format!("{title}: started; irreversible, because {reason}");
-        let text = wrap_progress(&text, width.saturating_sub(label.len() + 1));
-        Some(ProgressLine { text: format!("{label} {text}"), is_notice: true })
+        Some(format!("{title}: started; irreversible, because {reason}"))
     }
 
     fn label(&self, number: usize) -> String {

@@ -96,7 +96,8 @@ impl<'a> PoolChange<'a> {
         });
         let names = BTreeSet::from_iter(before.iter().chain(&after).flat_map(BTreeMap::keys));
 
-        let (mut changed, mut unchanged) = (Vec::new(), Vec::new());
+        let mut changed = Vec::new();
+        let mut unchanged = Vec::new();
         for name in names {
             let [before, after] = [&before, &after].map(|databases| match databases {
                 Some(databases) => {

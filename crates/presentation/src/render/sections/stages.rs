@@ -66,12 +66,15 @@ pub(crate) fn outlines(plan: &Plan, is_full: bool) -> Vec<StageOutline> {
     outlines
 }
 
+/// Counts the objects of one kind that a plan keeps instead of deleting them.
+pub(crate) fn count_kept(plan: &Plan, kind: Kind) -> usize {
+    let of_kind = plan.changes.iter().filter(|(key, _)| key.kind == kind);
+    of_kind.filter(|(_, change)| change.operation == ChangeOperation::Keep).count()
+}
+
 /// Explains why the deletion of PVCs deletes no data.
 fn kept_volumes(stage: &Plan) -> Option<String> {
-    let kept = stage.changes.iter().filter(|(key, change)| {
-        key.kind == Kind::PersistentVolume && change.operation == ChangeOperation::Keep
-    });
-    match kept.count() {
+    match count_kept(stage, Kind::PersistentVolume) {
         0 => None,
         number => Some(format!("keep {}, with the data", count(number, "PersistentVolume"))),
     }
