@@ -2,6 +2,8 @@
 
 use std::fs;
 
+use tsinfra_presentation::render::text::unwrap_lines;
+
 use super::{err, folder, in_sandbox, out, run};
 
 #[test]
@@ -129,5 +131,32 @@ fn separate_stack_survives_a_node_failure_or_init_warns() {
             let has_warning = created.contains("Warning: downtime if one Kubernetes node fails");
             assert_eq!(status.contains("tolerance: any"), !has_warning, "{created}{status}");
         }
+    }
+}
+
+#[test]
+fn throwaway_stack_reports_the_local_data_that_it_keeps() {
+    const SECTION: &str = "\"Delete local volumes\" in docs/destroy-restore.md";
+    let manual = include_str!("../../docs/destroy-restore.md");
+    assert!(manual.contains("\n## Delete local volumes\n"));
+
+    for (disks, keeps_data) in [("local", true), ("csi", false)] {
+        let folder = folder();
+        let init = format!("init --engine iotdb --disks {disks} --throwaway");
+        let created = unwrap_lines(&in_sandbox(folder.path(), &init, 0));
+        in_sandbox(folder.path(), "apply --auto-approve", 0);
+        in_sandbox(folder.path(), "load --databases 1 --groups 3", 0);
+        let destroyed = unwrap_lines(&in_sandbox(folder.path(), "destroy --auto-approve", 0));
+
+        assert_eq!(created.contains(SECTION), keeps_data, "{created}");
+        for words in [
+            SECTION,
+            "kept on its volume",
+            "(kept on the volumes)",
+            "6 PVCs and 6 PersistentVolumes kept.",
+        ] {
+            assert_eq!(destroyed.contains(words), keeps_data, "{words}: {destroyed}");
+        }
+        assert_eq!(destroyed.contains("-> none"), !keeps_data, "{destroyed}");
     }
 }

@@ -31,7 +31,9 @@ fn plans_report_regions_of_loaded_database() {
     refused(&load, "error-load-again");
     let status = out(&run(dir, &["status"]));
     assert!(
-        status.contains("Region leaders per member: 16, 14, 14 (if balanced: 15, 15, 14)"),
+        status.contains(
+            "Region leaders per member, highest first: 16, 14, 14 (if balanced: 15, 15, 14)"
+        ),
         "{status}"
     );
     let plan = out(&run(dir, &["plan"]));

@@ -4,6 +4,7 @@ mod advice;
 mod arguments;
 mod backups;
 mod confirmation;
+mod databases;
 mod diagnosis;
 mod directories;
 mod disks;

@@ -37,7 +37,7 @@ fn upgrade_of_42_data_nodes_fits_on_a_screen() {
     edit_stack(folder, "2.0.11", "2.0.12");
     let plan = in_sandbox(folder, "plan", 0);
     assert_fits(&plan, 60);
-    assert!(plan.contains("demo-data-41, 40 more and demo-data-0, one at a time"), "{plan}");
+    assert!(plan.contains("demo-data-41, 40 others and demo-data-0, one at a time"), "{plan}");
     assert_eq!(
         in_sandbox(folder, "plan --full", 0).matches("restart DataNode demo-data-").count(),
         42

@@ -28,7 +28,7 @@ pub mod snapshot;
 pub mod selection;
 pub mod step;
 pub mod upgrade;
-mod users;
+mod content_changes;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -457,9 +457,9 @@ impl Plan {
     }
 
     pub fn summary(&self) -> PlanSummary {
-        let users = self.user_changes();
+        let contents = self.content_changes();
         let count = |operation| {
-            let all = self.changes.values().chain(users.values());
+            let all = self.changes.values().chain(contents.values());
             all.filter(|change| change.operation == operation).count()
         };
         let effects = || self.steps.values().map(|step| step.effect);

@@ -71,7 +71,7 @@ pub(super) static INFO: LazyLock<EngineInfo> = LazyLock::new(|| EngineInfo {
     max_address_length: 253,
     member_ports: &[10710, 10720, 10730, 10740, 10750, 10760],
     monitoring: &monitoring::MONITORING,
-    memory_use: "increase `resources.memory`: it must cover the Java heap, direct memory and JVM \
+    memory_use: "increase the memory in `resources`: it must cover the Java heap, direct memory and JVM \
                  overhead",
     engine_counts: &COUNTS,
     database_keys: &databases::KEYS,

@@ -49,7 +49,7 @@ pub(super) fn for_dialect(dialect: &'static KaiwudbDialect) -> EngineInfo {
         max_address_length: 253,
         member_ports: &[26257, 27257],
         monitoring: &monitoring::MONITORING,
-        memory_use: "increase `resources.memory`: a node reserves 25% for its cache and another \
+        memory_use: "increase the memory in `resources`: a node reserves 25% for its cache and another \
                      25% for queries",
         engine_counts: &COUNTS,
         database_keys: &databases::KEYS,

@@ -93,7 +93,7 @@ pub(super) static INFO: LazyLock<EngineInfo> = LazyLock::new(|| EngineInfo {
     // A new member probes the taosAdapters of the seed nodes.
     member_ports: &[workload::SERVER_PORT, workload::REST_PORT],
     monitoring: &MONITORING,
-    memory_use: "increase `resources.memory`: it must cover taosd, taosAdapter and every vnode",
+    memory_use: "increase the memory in `resources`: it must cover taosd, taosAdapter and every vnode",
     engine_counts: &COUNTS,
     database_keys: &DATABASE,
     durabilities: &Durability::ALL,

@@ -43,3 +43,25 @@ fn volume_is_no_larger_than_the_reserve() {
         "will reject every write",
     );
 }
+
+#[test]
+fn spread_needs_three_voters() {
+    let iotdb = STACK.replace("durability ", "spread = \"node\"\ndurability ");
+    let three = iotdb.replace("\"control\", nodes = 1", "\"control\", nodes = 3");
+    assert_warning(&iotdb, &three, "With 1 ConfigNode, a failure can leave no quorum");
+    assert_warning(&iotdb, STACK, "although cluster.db sets `spread`");
+
+    for (engine, version, voters) in
+        [("tdengine", "3.3.6.13", "1 mnode"), ("kaiwudb", "3.2.1", "1 node")]
+    {
+        let stack = |nodes: u32| {
+            format!(
+                "{}[cluster.db]\nengine = \"{engine}\"\nversion = \"{version}\"\nspread = \"node\"\n\
+                 pool.data = {{ role = \"mixed\", nodes = {nodes}, storage = {{ tier = \"disk\", size = \"20Gi\" }} }}\n",
+                &STACK[..STACK.find("[cluster.db]").expect("a cluster")]
+            )
+        };
+        assert_warning(&stack(1), &stack(3), "a failure can leave no quorum");
+        Plant::declared(&stack(1)).expect_text("plan", 0, &format!("With {voters}, a failure"));
+    }
+}

@@ -32,7 +32,7 @@ fn shows_current_and_balanced_counts() {
         let leaders: Vec<Option<u32>> = leaders.iter().copied().map(Some).collect();
         line(&topology_with_leaders(&leaders, members), "Region")
     };
-    let expected = |what: &str| Some(format!("Region leaders per member: {what}"));
+    let expected = |what: &str| Some(format!("Region leaders per member, highest first: {what}"));
     assert_eq!(format_counts(&[2, 0, 1, 0], 4), expected("2, 1, 1 (balanced)"));
     assert_eq!(format_counts(&[0, 0, 1, 0], 4), expected("3, 1, 0 (if balanced: 2, 1, 1)"));
     let many: Vec<u32> = (0..20).chain([0, 0]).collect();

@@ -91,7 +91,8 @@ pub(super) fn next(
             let edits = more_replicas(survey, name, &impact);
             if edits.is_empty() {
                 let why = format!(
-                    "{problem} Without one {domain}, {}. {}, or {give_up}. Then run:",
+                    "{problem} Without one {domain}, {}. {}. To accept the risk instead, \
+                     {give_up}, which restarts all members. Then run:",
                     impact.summary(deployment.terms),
                     redundancy_fix(&deployment, &impact)
                 );

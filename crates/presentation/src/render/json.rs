@@ -17,6 +17,7 @@ use tsinfra_model::plan::policy::UnapprovedStep;
 use tsinfra_model::plan::step::{Action, Step, StepId};
 use tsinfra_model::plan::{Change, ChangeOperation, FieldChange, Plan};
 use tsinfra_model::stack::ResourceMove;
+use tsinfra_model::wording::capitalized;
 
 use super::paint::Paint;
 use super::sections::steps;
@@ -137,12 +138,12 @@ fn fields(fields: &[FieldChange]) -> Vec<Value> {
 fn resource_changes(plan: &Plan) -> Vec<Value> {
     let mut all =
         Vec::from_iter(plan.changes.iter().map(|(key, change)| resource_change(key, change)));
-    for (user, change) in plan.user_changes() {
+    for (content, change) in plan.content_changes() {
         all.push(json!({
-            "address": user.to_string(),
-            "type": "User",
+            "address": content.to_string(),
+            "type": capitalized(content.kind.word()),
             "namespace": plan.namespace,
-            "name": user.name,
+            "name": content.name,
             "summary": change.summary,
             "change": { "actions": actions(change.operation), "fields": [] },
             "action_reason": change.reason,

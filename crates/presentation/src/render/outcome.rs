@@ -55,7 +55,7 @@ pub fn complete(plan: &Plan, paint: Paint) -> String {
             )
         }
         PlanPurpose::Destroy => {
-            ("Destroy", format!("Resources: {} destroyed{}", sum.destroy, kept_pvcs(plan)))
+            ("Destroy", format!("Resources: {} destroyed{}", sum.destroy, kept_storage(plan)))
         }
         PlanPurpose::Refresh => {
             let changes = count(plan.state_updates.len(), "change");
@@ -89,12 +89,17 @@ pub fn complete(plan: &Plan, paint: Paint) -> String {
     text
 }
 
-/// Counts the PVCs that remain after a `destroy`, because their volumes still cost money.
-fn kept_pvcs(plan: &Plan) -> String {
-    match stages::count_kept(plan, Kind::PersistentVolumeClaim) {
-        0 => String::new(),
-        number => format!(", {} kept", count(number, "PVC")),
+/// Counts the PVCs and volumes that remain after a `destroy`, because they still occupy disks.
+fn kept_storage(plan: &Plan) -> String {
+    let mut counts = Vec::new();
+    for (kind, noun) in
+        [(Kind::PersistentVolumeClaim, "PVC"), (Kind::PersistentVolume, "PersistentVolume")]
+    {
+        let number = stages::count_kept(plan, kind);
+        counts.extend((number > 0).then(|| count(number, noun)));
     }
+
+    if counts.is_empty() { String::new() } else { format!(", {} kept", counts.join(" and ")) }
 }
 
 /// Introduces a follow-up plan. After a plan that announced none, the output has already called the

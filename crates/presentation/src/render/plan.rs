@@ -58,7 +58,7 @@ pub fn plan(plan: &Plan, style: Style) -> String {
         (style.detail == PlanDetail::Full, style.detail == PlanDetail::Outline);
     let shown = plan.changes.iter().filter(|(key, _)| !is_outline || key.kind == Kind::StatefulSet);
     let objects = shown.map(|(key, change)| object(plan, key, change, style));
-    let users = plan.user_changes();
+    let contents = plan.content_changes();
     if plan.is_empty() {
         text.push_str(&no_changes(plan, style.paint));
         text.extend(objects);
@@ -70,7 +70,7 @@ pub fn plan(plan: &Plan, style: Style) -> String {
     text.push_str(&legend(plan, style.paint));
     text.push_str(&moved(plan));
     text.extend(objects);
-    text.extend(users.iter().map(|(address, change)| user(address, change, style.paint)));
+    text.extend(contents.iter().map(|(address, change)| content(address, change, style.paint)));
     text.push_str(&conflicts(plan));
     let regions = plan.impacts.iter().map(|it| region_impact::format_impact(plan, it, is_full));
     let regions = String::from_iter(regions);
@@ -280,8 +280,8 @@ fn sign(operation: ChangeOperation, paint: Paint) -> String {
 }
 
 fn legend(plan: &Plan, paint: Paint) -> String {
-    let users = plan.user_changes();
-    let all = || plan.changes.values().chain(users.values());
+    let contents = plan.content_changes();
+    let all = || plan.changes.values().chain(contents.values());
     let used =
         OPERATIONS.iter().filter(|(operation, _, _)| all().any(|c| c.operation == *operation));
     let parts: Vec<String> =
@@ -351,7 +351,7 @@ fn object(plan: &Plan, key: &ObjectKey, change: &Change, style: Style) -> String
     text
 }
 
-fn user(address: &ContentAddress, change: &Change, paint: Paint) -> String {
+fn content(address: &ContentAddress, change: &Change, paint: Paint) -> String {
     let line = escape_untrusted(&truncate(&address.to_string(), NAME_MAX));
     let about = match change.operation {
         ChangeOperation::Delete => format!("(because {})", change.reason),

@@ -20,6 +20,10 @@ use self::sizing::StarterPool;
 /// start with the stack name.
 const NAME_MAX: usize = 32;
 
+const LOCAL_THROWAWAY_NOTE: &str = "\
+Note: `destroy` keeps the data on local volumes, even with --throwaway. To free the disks, follow
+\"Delete local volumes\" in docs/destroy-restore.md.";
+
 const SHARED_NODES_WARNING: &str = "\
 Warning: downtime if one Kubernetes node fails. Two pools store data, so two replicas of the same
 data can share a node. Before the first apply, set `spread = \"zone\"`, or give each pool its own
@@ -57,6 +61,11 @@ pub fn warnings(starter: &StarterOptions) -> Vec<String> {
     }
     if replicas_can_share_a_node(starter) {
         warnings.push(SHARED_NODES_WARNING.to_owned());
+    }
+    if starter.profile == StarterProfile::Throwaway
+        && matches!(starter.disks, VolumeSource::Local(_))
+    {
+        warnings.push(LOCAL_THROWAWAY_NOTE.to_owned());
     }
     warnings.extend(sizing::shortage(starter));
     warnings

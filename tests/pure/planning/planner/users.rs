@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use db_engine::users::{GrantTarget, UserPrivilege};
 use tsinfra_model::plan::ChangeOperation;
 use tsinfra_model::plan::refusal_code::RefusalCode;
+use tsinfra_model::plan::selection::content::ContentKind;
 use tsinfra_model::plan::step::Until;
 use tsinfra_sim::sandbox::{SimUser, SimUsers};
 
@@ -218,7 +219,8 @@ fn selection_takes_one_user_with_its_secret() {
     ] {
         let (world, _) = created(&[IOTDB]);
         let plan = plan_selection(&world, &stack, PlanPurpose::Apply, &selection);
-        let changed = Vec::from_iter(plan.user_changes().into_keys().map(|it| it.name));
+        let changed = plan.content_changes().into_keys().filter(|it| it.kind == ContentKind::User);
+        let changed = Vec::from_iter(changed.map(|it| it.name));
         assert_eq!(changed, [user], "{selection:?}");
         assert_eq!(Vec::from_iter(plan.changes.keys().map(|key| &key.name)), objects);
 

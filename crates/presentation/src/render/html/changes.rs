@@ -23,11 +23,11 @@ pub(super) fn objects(plan: &Plan, full: bool) -> Markup {
     let fields: usize =
         plan.changes.values().filter(is_new).map(|change| change.fields.len()).sum();
     let has_fields = full || fields <= FIELDS_MAX;
-    let users = plan.user_changes();
+    let contents = plan.content_changes();
     html! {
-        @if !plan.changes.is_empty() || !plan.moved.is_empty() || !users.is_empty() {
+        @if !plan.changes.is_empty() || !plan.moved.is_empty() || !contents.is_empty() {
             section aria-labelledby="changes" {
-                h2 #changes { (if plan.refusals.is_empty() { "Planned changes " } else { "Blocked changes " }) small { (plural(plan.changes.len() + users.len(), "object")) } }
+                h2 #changes { (if plan.refusals.is_empty() { "Planned changes " } else { "Blocked changes " }) small { (plural(plan.changes.len() + contents.len(), "object")) } }
                 @for moved in &plan.moved { p { (prose(&renamed(moved))) "." } }
                 @if !has_fields {
                     p { "The " (plural(fields, "field")) " of new objects are omitted; use " code { "--full" } " to include them." }
@@ -46,7 +46,7 @@ pub(super) fn objects(plan: &Plan, full: bool) -> Markup {
                             }
                         }
                     }
-                    @for (address, change) in &users {
+                    @for (address, change) in &contents {
                         li {
                             (operation(change.operation)) " "
                             code.address { (name(&address.to_string())) } " "

@@ -8,7 +8,7 @@ use tsinfra_model::plan::layout::{LayoutChange, MemberLayout};
 use tsinfra_model::wording::{bytes, count};
 
 use super::words::{name, prose};
-use crate::render::sections::layout::{self, MemberChange, PoolChange};
+use crate::render::sections::layout::{self, MemberChange, PoolChange, RetainedMembers};
 
 /// A larger pool gets one row for each zone, with a thin bar for each member.
 const NAMED_MEMBERS_MAX: usize = 12;
@@ -28,11 +28,12 @@ const THIN_BARS_HEIGHT: usize = 600;
 
 pub(super) fn section(plan: &Plan) -> Markup {
     let changes = plan.layout_changes();
+    let retained = RetainedMembers::of(plan);
     html! {
         @if !changes.is_empty() {
             section aria-labelledby="layout" {
                 h2 #layout { "Layout before and after " (layout::period(plan)) }
-                @for (cluster, change) in &changes { (Picture::new(change).render(cluster)) }
+                @for (cluster, change) in &changes { (Picture::new(change).render(cluster, &retained)) }
             }
         }
     }
@@ -75,7 +76,7 @@ impl<'a> Picture<'a> {
         }
     }
 
-    fn render(&self, cluster: &str) -> Markup {
+    fn render(&self, cluster: &str, retained: &RetainedMembers<'_>) -> Markup {
         html! {
             h3 { "cluster." (name(cluster)) }
             @if layout::has_data(self.change) { (self.legend()) }
@@ -84,7 +85,7 @@ impl<'a> Picture<'a> {
                     th scope="col" { "Zone" } th scope="col" { "Members" }
                     th scope="col" { "Before" } th scope="col" { "After" }
                 } }
-                @for pool in PoolChange::all(self.change) { (self.pool(&pool)) }
+                @for pool in PoolChange::all(self.change, retained) { (self.pool(&pool)) }
             }
         }
     }

@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use comfy_table::{Table, presets};
-use tsinfra_model::plan::Plan;
+use tsinfra_model::k8s::object::Kind;
 use tsinfra_model::plan::layout::{LayoutChange, MemberLayout, PoolLayout, StoredData};
+use tsinfra_model::plan::{ChangeOperation, Plan, PlanPurpose};
 use tsinfra_model::wording::{bytes, count};
 
 use crate::render::paint::Paint;
@@ -22,6 +23,37 @@ pub(crate) struct PoolChange<'a> {
     pub(crate) pool: &'a PoolLayout,
     pub(crate) before: Option<&'a PoolLayout>,
     pub(crate) after: Option<&'a PoolLayout>,
+    /// True if the change removes the members, and their data stays on their volumes.
+    keeps_volumes: bool,
+}
+
+/// The members of which a `destroy` keeps every PVC.
+pub(crate) struct RetainedMembers<'a>(BTreeSet<&'a str>);
+
+impl<'a> RetainedMembers<'a> {
+    pub(crate) fn of(plan: &'a Plan) -> Self {
+        if plan.purpose != PlanPurpose::Destroy {
+            return Self(BTreeSet::new());
+        }
+
+        let mut kept = BTreeSet::new();
+        let mut deleted = BTreeSet::new();
+        for (key, change) in &plan.changes {
+            if key.kind != Kind::PersistentVolumeClaim {
+                continue;
+            }
+            let member = plan.state.pools.member_of_pvc(key);
+            match change.operation {
+                ChangeOperation::Keep => kept.extend(member),
+                _ => deleted.extend(member),
+            }
+        }
+        Self(&kept - &deleted)
+    }
+
+    fn includes_all(&self, pool: &PoolLayout) -> bool {
+        pool.members.iter().all(|member| self.0.contains(member.name.as_str()))
+    }
 }
 
 pub(crate) struct MemberChange<'a> {
@@ -29,19 +61,27 @@ pub(crate) struct MemberChange<'a> {
     pub(crate) member: &'a MemberLayout,
     pub(crate) before: Option<&'a MemberLayout>,
     pub(crate) after: Option<&'a MemberLayout>,
+    keeps_volumes: bool,
 }
 
 impl<'a> PoolChange<'a> {
     /// Returns the existing pools, and then the new ones.
-    pub(crate) fn all(change: &'a LayoutChange) -> Vec<Self> {
+    pub(crate) fn all(change: &'a LayoutChange, retained: &RetainedMembers<'_>) -> Vec<Self> {
         let mut pools = Vec::new();
         for before in &change.before.pools {
             let after = change.after.pool(&before.name);
-            pools.push(Self { pool: after.unwrap_or(before), before: Some(before), after });
+            let keeps_volumes = after.is_none() && retained.includes_all(before);
+            let pool = after.unwrap_or(before);
+            pools.push(Self { pool, before: Some(before), after, keeps_volumes });
         }
 
         let new = change.after.pools.iter().filter(|pool| change.before.pool(&pool.name).is_none());
-        pools.extend(new.map(|pool| Self { pool, before: None, after: Some(pool) }));
+        pools.extend(new.map(|pool| Self {
+            pool,
+            before: None,
+            after: Some(pool),
+            keeps_volumes: false,
+        }));
         pools
     }
 
@@ -57,6 +97,7 @@ impl<'a> PoolChange<'a> {
                 member: after.unwrap_or(before),
                 before: Some(before),
                 after,
+                keeps_volumes: self.keeps_volumes,
             });
         }
 
@@ -65,6 +106,7 @@ impl<'a> PoolChange<'a> {
             member,
             before: None,
             after: Some(member),
+            keeps_volumes: false,
         }));
         members
     }
@@ -105,7 +147,9 @@ impl<'a> PoolChange<'a> {
                 }
                 None => "unknown".to_owned(),
             });
-            if before == after {
+            if self.keeps_volumes {
+                changed.push(format!("{name} {before} (kept on the volumes)"));
+            } else if before == after {
                 unchanged.push(format!("{name} {after}"));
             } else {
                 changed.push(format!("{name} {before} -> {after}"));
@@ -156,9 +200,10 @@ pub(crate) fn pool_title(pool: &PoolLayout) -> String {
     format!("Pool `{}` ({}{})", truncate(&pool.name, NAME_MAX), pool.role, tier.unwrap_or_default())
 }
 
-/// Formats a size, or the number of replicas if the database reports no sizes.
+/// Formats a size, or the number of replicas if the database reports no sizes. That number omits
+/// schema replicas, which the summary of the regions includes.
 pub(crate) fn amount(data: StoredData) -> String {
-    data.bytes.map_or_else(|| count(data.replicas as usize, "replica"), bytes)
+    data.bytes.map_or_else(|| count(data.replicas as usize, "data replica"), bytes)
 }
 
 pub(crate) fn first_databases(mut each: Vec<String>) -> String {
@@ -198,6 +243,7 @@ pub(crate) fn has_data(change: &LayoutChange) -> bool {
 
 /// `continues` is true if the text follows the summary of the regions, which has the same subject.
 pub(crate) fn section(plan: &Plan, is_full: bool, continues: bool, paint: Paint) -> String {
+    let retained = RetainedMembers::of(plan);
     let mut text = String::new();
     for (cluster, change) in plan.layout_changes() {
         // The list of new objects already describes a new cluster's pools.
@@ -206,7 +252,12 @@ pub(crate) fn section(plan: &Plan, is_full: bool, continues: bool, paint: Paint)
         }
 
         let is_table = is_full || moves_data(&change);
-        let body = if is_table { table(&change, is_full, paint) } else { changed_pools(&change) };
+        let pools = PoolChange::all(&change, &retained);
+        let body = if is_table {
+            table(&pools, has_data(&change), is_full, paint)
+        } else {
+            changed_pools(&pools)
+        };
         if body.is_empty() {
             continue;
         }
@@ -231,9 +282,9 @@ fn moves_data(change: &LayoutChange) -> bool {
 }
 
 /// Formats one line for each pool whose members or volumes change.
-fn changed_pools(change: &LayoutChange) -> String {
+fn changed_pools(pools: &[PoolChange<'_>]) -> String {
     let mut text = String::new();
-    for pool in PoolChange::all(change) {
+    for pool in pools {
         let mut members = pool.members().into_iter();
         let is_unchanged = members.all(|change| {
             change.before.zip(change.after).is_some_and(|(before, after)| {
@@ -252,12 +303,9 @@ fn changed_pools(change: &LayoutChange) -> String {
     text
 }
 
-fn table(change: &LayoutChange, is_full: bool, paint: Paint) -> String {
-    let pools = PoolChange::all(change);
-    let has_data = has_data(change);
-
+fn table(pools: &[PoolChange<'_>], has_data: bool, is_full: bool, paint: Paint) -> String {
     let mut listed = Vec::new();
-    for pool in &pools {
+    for pool in pools {
         let members = pool.members();
         let stores =
             has_data && (pool.pool.role.stores_data() || pool.describe_databases().is_some());
@@ -291,10 +339,14 @@ fn member_lines(pools: &[Vec<MemberChange<'_>>]) -> Vec<String> {
     let has_zones = members.clone().any(|change| change.member.zone.is_some());
 
     let mut rows = vec![["MEMBER", "NODE", "ZONE", "DATA BEFORE", "DATA AFTER"].map(str::to_owned)];
-    for MemberChange { member, before, after } in members {
+    for MemberChange { member, before, after, keeps_volumes } in members {
         let [node, zone] = [&member.node, &member.zone].map(|cell| cell.as_deref().unwrap_or("-"));
         let before = before.map_or("-".to_owned(), member_data);
-        let after = after.map_or("removed".to_owned(), member_data);
+        let after = match after {
+            Some(after) => member_data(after),
+            None if *keeps_volumes => "kept on its volume".to_owned(),
+            None => "removed".to_owned(),
+        };
         let row = [&member.name, node, zone, &before, &after];
         rows.push(row.map(|cell| escape_untrusted(&truncate(cell, NAME_MAX))));
     }

@@ -14,7 +14,7 @@ pub fn line(LeaderCounts { now, best }: &LeaderCounts, group: &str) -> String {
     } else {
         format!("if balanced: {}", format_counts(best))
     };
-    format!("{group} leaders per member: {} ({how})", format_counts(now))
+    format!("{group} leaders per member, highest first: {} ({how})", format_counts(now))
 }
 
 fn format_counts(leads: &[u32]) -> String {

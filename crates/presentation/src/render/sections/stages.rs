@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use tsinfra_model::k8s::object::Kind;
 use tsinfra_model::plan::bounds::Bounds;
+use tsinfra_model::plan::effect::StepEffect;
 use tsinfra_model::plan::note::{Note, Severity};
 use tsinfra_model::plan::policy::StepKind;
 use tsinfra_model::plan::{ChangeOperation, Plan};
@@ -87,6 +88,12 @@ pub(crate) fn bound_rows(plan: &Plan, is_full: bool) -> Vec<ImpactRow> {
     }
 
     let Bounds { effects, restarts, bytes_moved, deletions } = Bounds::new(plan);
+    // The bounds do not name helper Jobs, or objects that are created again.
+    let deleted = if deletions.is_empty() && effects.contains(&StepEffect::DeletesObject) {
+        "only helper Jobs, and objects that it re-creates".to_owned()
+    } else {
+        list(shorten_addresses(&deletions), is_full)
+    };
     let kinds = effects.into_iter().map(|effect| StepKind::Effect(effect).as_str().to_owned());
     let restarts = restarts.into_iter().map(|(member, times)| match times {
         1 => member,
@@ -102,7 +109,7 @@ pub(crate) fn bound_rows(plan: &Plan, is_full: bool) -> Vec<ImpactRow> {
         ("Kinds", list(kinds.filter(|kind| !kind.is_empty()).collect(), true)),
         ("May restart", list(restarts.collect(), is_full)),
         ("May move", moved),
-        ("May delete", list(shorten_addresses(&deletions), is_full)),
+        ("May delete", deleted),
     ]
     .map(|(label, value)| ImpactRow { label, value })
     .into()

@@ -166,7 +166,7 @@ pub(super) fn name_list(names: &[&str]) -> String {
         [] => String::new(),
         [only] => (*only).to_owned(),
         [first, .., last] if names.len() > MAX_NAMED_MEMBERS => {
-            format!("{first}, {} more and {last}", names.len() - 2)
+            format!("{first}, {} others and {last}", names.len() - 2)
         }
         [others @ .., last] => format!("{} and {last}", others.join(", ")),
     }

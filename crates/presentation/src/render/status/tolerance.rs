@@ -35,7 +35,7 @@ fn reason(survival: &Survival<'_>, terms: &EngineTerms) -> Option<String> {
             None => format!("{}.", capitalized(&impact.summary(terms))),
             Some((first, [])) => format!("Without {first}, {}.", impact.summary(terms)),
             Some((first, more)) => format!(
-                "Without {first}, {}. Also unsafe to lose: {}.",
+                "Without {first}, {}. Also unsafe to lose: {}. `status --without` shows why.",
                 impact.summary(terms),
                 summarize_names(more)
             ),

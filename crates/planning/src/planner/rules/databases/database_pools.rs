@@ -210,7 +210,7 @@ fn note_new_groups(
         cluster.sets(),
         format!(
             "{} creates new {}s on any storage member. A new group of {} can therefore be outside \
-             its `pools` until {until}",
+             its `pools` until {until} Schema regions ignore `pools`.",
             cluster.declared.engine.title(),
             info.terms.group,
             quoted_names(databases.iter().copied()),

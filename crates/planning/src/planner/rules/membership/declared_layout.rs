@@ -8,9 +8,11 @@ use db_engine::engine::CountKind;
 use tsinfra_desired::desired::spread::constraints::selected_zone;
 use tsinfra_model::plan::note::Note;
 use tsinfra_model::stack::Tier;
+use tsinfra_model::wording::count;
 
 use crate::cluster_model::cluster::ClusterModel;
 use crate::cluster_model::pool::PoolModel;
+use crate::cluster_model::tolerance::SAFE_NODES;
 use crate::planner::findings::Findings;
 use crate::planner::input::PlanInput;
 
@@ -21,9 +23,9 @@ pub fn warn(input: &PlanInput<'_>, cluster: &ClusterModel<'_>) -> Findings {
         return found;
     }
     if cluster.pools.iter().all(is_new) {
-        for warning in
-            [two_schema_replicas(cluster), voters_in_one_zone(cluster)].into_iter().flatten()
-        {
+        let warnings =
+            [two_schema_replicas(cluster), too_few_voters(cluster), voters_in_one_zone(cluster)];
+        for warning in warnings.into_iter().flatten() {
             found.note_for(cluster.sets(), warning);
         }
     }
@@ -48,6 +50,28 @@ fn two_schema_replicas(cluster: &ClusterModel<'_>) -> Option<Note> {
             cluster.address
         ))
     })
+}
+
+/// `spread` promises that the cluster survives a failure, and `status` reports a broken promise.
+fn too_few_voters(cluster: &ClusterModel<'_>) -> Option<Note> {
+    let domain = cluster.declared.spread?.as_str();
+    let pool = cluster.seed_pool()?;
+    let info = cluster.engine.info();
+    let voters = match info.voters_count() {
+        Some(_) => cluster.declared.voters,
+        None if pool.role == Role::Control => pool.replicas(),
+        // All members vote.
+        None => cluster.storage_pools().map(|pool| pool.replicas()).sum(),
+    };
+
+    let voters = usize::try_from(voters).ok().filter(|voters| *voters < SAFE_NODES)?;
+    Some(Note::warning(format!(
+        "downtime if one {domain} fails, although {} sets `spread`. With {}, a failure can \
+         leave no quorum. Run at least three, or remove `spread` now: a later change of that key \
+         restarts all members.",
+        cluster.address,
+        count(voters, info.terms.voter),
+    )))
 }
 
 /// Once the cluster runs, `zone_quorum` checks where its voters really are.

@@ -16,6 +16,8 @@ use crate::planner::facts::storage::pvcs::{self, DeletionEffect};
 use crate::planner::findings::{Changes, Findings};
 use crate::planner::input::PlanInput;
 
+const MANUAL_DELETION: &str = "follow \"Delete local volumes\" in docs/destroy-restore.md";
+
 /// Runs after a cluster's PVCs are planned.
 pub fn check(input: &PlanInput<'_>, cluster: &str, changes: &Changes) -> Findings {
     let mut found = Findings::default();
@@ -45,6 +47,13 @@ pub fn check(input: &PlanInput<'_>, cluster: &str, changes: &Changes) -> Finding
             input.stack.cluster_address(cluster),
             count(volumes.len(), "volume"),
             bytes(size),
+        );
+        found.note_for(kept.iter().map(|(key, _)| *key), text);
+    } else if kept.iter().any(|(_, pvc)| !pvcs::has_provisioner(input, pvc)) {
+        let text = format!(
+            "{} keeps data on local or static volumes, which `destroy` never wipes. If you no \
+             longer need that data, {MANUAL_DELETION}.",
+            input.stack.cluster_address(cluster),
         );
         found.note_for(kept.iter().map(|(key, _)| *key), text);
     }
@@ -107,8 +116,7 @@ fn refuse_partial_deletion(
             summarize_names(&names)
         ),
         format!(
-            "destroy the cluster without --consent {}. Then delete those PVCs and their \
-             PersistentVolumes, and wipe their disks",
+            "destroy the cluster without --consent {}. Then {MANUAL_DELETION}",
             pvcs::deletion_consent(input.stack, cluster)
         ),
     );
