@@ -2,7 +2,8 @@
 //!
 //! - The database is down. Draining needs the database, so the plan first restores all members.
 //! - A member was stopped during its removal, and the removal cannot finish without it.
-//! - A manual scale-in has also stopped a member that must receive the data.
+//! - A member that must receive the data is stopped, because its StatefulSet was scaled in manually
+//!   or deleted.
 //! - A voting member was removed but rejoined before its StatefulSet shrank. The remaining voters
 //!   may need it for a quorum.
 //!
@@ -29,8 +30,10 @@ pub fn members(stack: &Stack, observed: &Observed) -> BTreeMap<ObjectKey, u32> {
         for pool in cluster.pools.values() {
             let set = stack.stateful_set(&cluster.name, &pool.name);
             let members = match (observed.objects.get(&set), listed) {
-                (Some(live), Some(topology))
-                    if has_stopped_receiver(pool, &set, live, topology) =>
+                (Some(_), Some(topology))
+                    if receiving_pools(cluster, pool).any(|receiver| {
+                        has_stopped_receiver(stack, observed, cluster, receiver, topology)
+                    }) =>
                 {
                     size_from_pvcs(stack, observed, &set, listed)
                 }
@@ -68,14 +71,31 @@ fn replicas(set: &LiveObject) -> u32 {
     set.as_set().replicas().and_then(|count| u32::try_from(count).ok()).unwrap_or(0)
 }
 
-/// True if a StatefulSet is too small for a member that both the stack and the database list.
+/// Returns the pools whose members can take over from the departing members of `pool`.
+fn receiving_pools<'a>(cluster: &'a Cluster, pool: &'a Pool) -> impl Iterator<Item = &'a Pool> {
+    cluster.pools.values().filter(|other| {
+        if pool.role.stores_data() { other.role.stores_data() } else { other.name == pool.name }
+    })
+}
+
+/// True if a pool's StatefulSet is missing or too small for a member that both the stack and the
+/// database list.
 fn has_stopped_receiver(
+    stack: &Stack,
+    observed: &Observed,
+    cluster: &Cluster,
     pool: &Pool,
-    set: &ObjectKey,
-    live: &LiveObject,
     topology: &Topology,
 ) -> bool {
-    (replicas(live)..pool.nodes)
+    let set = stack.stateful_set(&cluster.name, &pool.name);
+    let running = match observed.objects.get(&set) {
+        Some(live) => replicas(live),
+        // The pods of a deleted StatefulSet may keep running.
+        None if observed.pods_of(&set).next().is_some() => return false,
+        None => 0,
+    };
+
+    (running..pool.nodes)
         .any(|ordinal| topology.lists_host(&names::pod_name(&set.name, ordinal.into())))
 }
 
