@@ -176,5 +176,5 @@ fn dense_histories_have_no_false_statement() {
 #[test]
 #[ignore = ".ci/run fast"]
 fn dense_histories_that_found_a_bug_pass() {
-    audit(generated([1_735_172_515].into_iter()), Mix::DENSE);
+    audit(generated([1_735_172_515, 164_776_171, 164_776_219].into_iter()), Mix::DENSE);
 }

@@ -33,9 +33,25 @@ pub fn may_cause_work(input: &PlanInput<'_>, plan: &Plan) -> bool {
     input.model.clusters.iter().any(|cluster| {
         let may_move = keeps_placement(cluster)
             && (recounted.contains(cluster.name)
+                || creates_unspread_groups(plan, cluster)
                 || leaves_balance_open(input, plan, cluster, with_moves.contains(cluster.name))
                 || places_after_recovery(input, plan, cluster));
         may_move || may_leave_restarts(plan, cluster)
+    })
+}
+
+/// True if the plan creates a database with its groups, whose replicas the engine places without
+/// regard to `spread`.
+fn creates_unspread_groups(plan: &Plan, cluster: &ClusterModel<'_>) -> bool {
+    let Some(topology) = cluster.topology else { return false };
+    if cluster.declared.spread.is_none() || cluster.engine.info().database_keys.groups.is_none() {
+        return false;
+    }
+
+    let mut steps = plan.steps.values().filter(|step| step.database() == Some(cluster.name));
+    steps.any(|step| {
+        matches!(&step.until, Until::Database { fact: DatabaseCondition::DatabaseReady { database, .. }, .. }
+            if !topology.databases.contains_key(database))
     })
 }
 
